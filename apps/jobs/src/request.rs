@@ -10,6 +10,17 @@ use crate::job::Order;
 /// The longest line of a request, in bytes, with its end.
 const LINE_BYTES_MAX: u64 = 224;
 const TUBE_BYTES_MAX: usize = 200;
+/// The beginnings of lines of HTTP, and of a handshake of TLS. Any web page can make a browser send these to our port, followed by
+/// commands of the page's choice. Each request of HTTP has the header `Host`, whatever its method is.
+const FOREIGN: [&[u8]; 7] = [
+    b"GET ",
+    b"HEAD ",
+    b"POST ",
+    b"PUT ",
+    b"OPTIONS ",
+    b"Host:",
+    b"\x16\x03",
+];
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +84,7 @@ impl Malformed {
 /// Reads the next request, or returns `None` if the client has closed the connection.
 ///
 /// # Errors
-/// If the connection breaks.
+/// If the connection breaks, or the client speaks HTTP or TLS.
 pub async fn read(
     input: &mut (impl AsyncBufRead + Unpin),
     job_bytes_max: usize,
@@ -83,6 +94,9 @@ pub async fn read(
         .take(LINE_BYTES_MAX)
         .read_until(b'\n', &mut line)
         .await?;
+    if is_foreign(&line) {
+        return Err(io::Error::other("the client speaks HTTP or TLS"));
+    }
     if line.pop() != Some(b'\n') {
         return match line.len() + 1 == LINE_BYTES_MAX as usize {
             true => Ok(skip_line(input).await?.then_some(Err(Malformed::BadFormat))),
@@ -103,6 +117,10 @@ pub async fn read(
         return Ok(Some(body.map(|body| Request::Put(order, body))));
     }
     Ok(Some(parse(&words)))
+}
+
+fn is_foreign(line: &[u8]) -> bool {
+    FOREIGN.iter().any(|begin| line.starts_with(begin))
 }
 
 /// Skips what is left of a line. Returns `false` if the connection was closed before its end.
@@ -232,4 +250,42 @@ fn tube(name: &str) -> Option<String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-+/;.$_()".contains(&byte);
     let is_name = !name.is_empty() && name.len() <= TUBE_BYTES_MAX && !name.starts_with('-');
     (is_name && name.bytes().all(is_allowed)).then(|| name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the requests that a connection carries out before it ends.
+    async fn requests(mut input: &[u8]) -> Vec<Request> {
+        let mut requests = Vec::new();
+        while let Ok(Some(request)) = read(&mut input, 1_000).await {
+            requests.extend(request);
+        }
+        requests
+    }
+
+    #[tokio::test]
+    async fn a_web_page_runs_no_commands() {
+        let long = format!("POST /{} HTTP/1.1\r\n", "x".repeat(1_000));
+        for head in [
+            "POST / HTTP/1.1\r\nHost: localhost:11300\r\n",
+            "PATCH / HTTP/1.1\r\nHost: localhost:11300\r\n",
+            &long,
+            "\x16\x03\x01\x02\x00",
+        ] {
+            let input = format!("{head}\r\ndelete 1\r\n");
+            assert_eq!(requests(input.as_bytes()).await, [], "{head}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_job_may_contain_http_and_a_mistake_ends_nothing() {
+        let input = b"put 0 0 1 16\r\nGET / HTTP/1.1\r\n\r\nget it\r\ndelete 1\r\n";
+        let requests = requests(input).await;
+        assert!(
+            matches!(requests[..], [Request::Put(..), Request::Delete(1)]),
+            "{requests:?}"
+        );
+    }
 }
