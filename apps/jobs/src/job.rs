@@ -52,7 +52,7 @@ impl Place {
     }
 }
 
-/// How often something happened to a job.
+/// How often something happened to a job. Each count stays at the largest number once it is there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     /// It was reserved.

@@ -52,7 +52,7 @@ impl Jobs {
                 Ending::Job(id) => {
                     let mut job = self.take(*id).expect("it has a deadline");
                     if let Place::Reserved(..) = job.place {
-                        job.history.timeouts += 1;
+                        job.history.timeouts = job.history.timeouts.saturating_add(1);
                         self.timeouts += 1;
                     }
                     self.insert(*id, job, Place::Ready);
@@ -104,7 +104,7 @@ impl Jobs {
     /// Reserves this job, unless somebody works on it.
     pub fn reserve_job(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
         let mut job = self.take_if(id, |place| !matches!(place, Place::Reserved(..)))?;
-        job.history.reserves += 1;
+        job.history.reserves = job.history.reserves.saturating_add(1);
         let until = job.end_of_run(now);
         self.insert(id, job, Place::Reserved(client, until));
         Some(id)
@@ -131,7 +131,7 @@ impl Jobs {
         delay: u32,
     ) -> Option<u64> {
         let mut job = self.take_reserved(client, id)?;
-        job.history.releases += 1;
+        job.history.releases = job.history.releases.saturating_add(1);
         (job.order.priority, job.order.delay) = (priority, delay);
         self.insert(id, job, after(now, delay));
         Some(id)
@@ -140,7 +140,7 @@ impl Jobs {
     /// Puts a job aside.
     pub fn bury(&mut self, client: Client, id: u64, priority: u32) -> Option<u64> {
         let mut job = self.take_reserved(client, id)?;
-        job.history.buries += 1;
+        job.history.buries = job.history.buries.saturating_add(1);
         job.order.priority = priority;
         self.burials += 1;
         self.insert(id, job, Place::Buried(self.burials));
@@ -177,7 +177,7 @@ impl Jobs {
     pub fn kick_job(&mut self, id: u64) -> Option<u64> {
         let is_aside = |place| matches!(place, Place::Buried(_) | Place::Delayed(_));
         let mut job = self.take_if(id, is_aside)?;
-        job.history.kicks += 1;
+        job.history.kicks = job.history.kicks.saturating_add(1);
         self.insert(id, job, Place::Ready);
         Some(id)
     }
@@ -310,5 +310,43 @@ fn after(now: Time, delay: u32) -> Place {
     match delay {
         0 => Place::Ready,
         delay => Place::Delayed(now + Time::from(delay) * SECOND),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_numbers_end_no_replica() {
+        let (mut jobs, most) = (Jobs::default(), u32::MAX);
+        let now = i64::MAX as Time;
+        let client = Client {
+            replica: 1,
+            connection: 1,
+        };
+        let order = Order {
+            priority: most,
+            delay: most,
+            time_to_run: most,
+        };
+        let id = jobs.put(now, "mail".to_owned(), order, Bytes::new());
+        let history = History {
+            reserves: most,
+            timeouts: most,
+            releases: most,
+            buries: most,
+            kicks: most,
+        };
+        jobs.jobs[&id].history = history;
+        jobs.pause(now, "mail".to_owned(), most);
+        jobs.reserve_job(now, client, id).unwrap();
+        jobs.release(now, client, id, most, most).unwrap();
+        jobs.reserve_job(now, client, id).unwrap();
+        jobs.bury(client, id, most).unwrap();
+        assert_eq!(jobs.kick("mail", most), 1);
+        jobs.reserve_job(now, client, id).unwrap();
+        jobs.advance(Time::MAX);
+        assert_eq!((jobs.timeouts, jobs.jobs[&id].history), (1, history));
     }
 }
