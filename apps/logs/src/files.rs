@@ -13,6 +13,10 @@ use crate::blocks::{Checksums, ChunkFile, checksums, damaged};
 use crate::chunk::Content;
 use crate::logs::Logs;
 
+/// The name of the format, and of the group. Its number rises with the format of commands, snapshots and the saved state: the data of an
+/// older version is refused, and not misread.
+pub const FORMAT: &str = "logs-4";
+
 const STATE: &str = "state";
 const NEW_STATE: &str = "state.new";
 const LOCK: &str = "lock";
@@ -99,6 +103,12 @@ impl Files {
         if crc32c::crc32c(bytes) != u32::from_le_bytes(*checksum) {
             return Err(damaged());
         }
+        let bytes = bytes.strip_prefix(FORMAT.as_bytes()).ok_or_else(|| {
+            let dir = self.dir.display();
+            io::Error::other(format!(
+                "another version of logs has written {dir}: start that version, or begin with an empty directory"
+            ))
+        })?;
         let mut state: State = postcard::from_bytes(bytes).map_err(io::Error::other)?;
         self.generation = state.generation;
         for (number, checksums) in &state.checksums {
@@ -179,7 +189,7 @@ impl Files {
                 .map(|(number, file)| (*number, Arc::clone(file.checksums())))
                 .collect(),
         };
-        let state = postcard::to_stdvec(&state).map_err(io::Error::other)?;
+        let state = postcard::to_extend(&state, Vec::from(FORMAT)).map_err(io::Error::other)?;
         let checksum = crc32c::crc32c(&state).to_le_bytes();
         let new = self.dir.join(NEW_STATE);
         self.create(&new, &[&checksum[..], &state].concat())?;

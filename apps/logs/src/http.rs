@@ -177,6 +177,18 @@ async fn the_good_lines_of_a_push_are_stored() {
 }
 
 #[tokio::test]
+async fn a_client_may_send_lines_again_together_with_later_ones() {
+    let client = Client::new();
+    let now = client.service.time();
+    let values = ["one", "two", "three"].map(|text| json!([now.to_string(), text]));
+    for values in [&values[..2], &values[1..], &values] {
+        let body = json!({ "streams": [{ "stream": { "app": "mail" }, "values": values }] });
+        assert_eq!(client.push(&body).await.0, 204);
+    }
+    assert_eq!(client.texts().await, ["one", "two", "three"]);
+}
+
+#[tokio::test]
 async fn metadata_belongs_to_a_line() {
     let client = Client::new();
     let now = client.service.time();

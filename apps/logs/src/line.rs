@@ -12,6 +12,8 @@ pub type Time = u64;
 /// The last moment that anybody can ask for. It is in 2262, and sums of two such times fit into a number.
 pub const TIME_MAX: Time = i64::MAX as Time;
 
+/// The most memory that the labels of one stream may take. A file has them beside each line.
+pub const LABELS_BYTES_MAX: usize = 16 << 10;
 /// Memory that each label takes besides its name and its value.
 const LABEL_BYTES: usize = 80;
 /// Memory that a line takes besides its text and its metadata.
@@ -55,8 +57,8 @@ impl fmt::Display for Labels {
 impl Labels {
     /// Returns the value of a name.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let mut labels = self.iter();
-        labels.find(|(it, _)| *it == name).map(|(_, value)| value)
+        let at = self.0.binary_search_by(|(it, _)| it.as_str().cmp(name));
+        at.ok().map(|at| self.0[at].1.as_str())
     }
 
     /// Returns all of them, by name.
@@ -113,6 +115,8 @@ impl Record {
 pub struct Batch {
     /// Names the content, if a batch with the same content is the same one sent again.
     pub name: Option<[u8; 16]>,
+    /// Whether a line is left out if an earlier batch had it, with the same time, labels, text and metadata.
+    pub drops_repeated: bool,
     /// The lines of each stream, in order.
     pub streams: Vec<(Labels, Vec<Record>)>,
 }

@@ -1,6 +1,7 @@
 //! All lines. The same batches in the same order give the same lines: nothing here asks a clock.
 
 mod read;
+mod repeated;
 
 pub use read::Part;
 
@@ -12,8 +13,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use self::repeated::Seen;
 use crate::chunk::{Chunk, Content};
-use crate::line::{Batch, Labels, Line, Record, Time};
+use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Line, Record, Time};
 use crate::parquet::Row;
 
 /// A batch that is sent again within this time counts once.
@@ -28,6 +30,8 @@ const CHUNKS_MIN: u64 = 16;
 const METADATA_NAMES_MAX: usize = 100;
 /// The memory of the labels of all streams. With more, the oldest chunks go.
 const STREAM_BYTES_MAX: u64 = 128 << 20;
+/// The memory of the labels of the new lines. With more, these become a chunk, so that the labels can go with it.
+const NEW_STREAM_BYTES_MAX: u64 = STREAM_BYTES_MAX / 4;
 
 /// How long lines are kept. Every batch carries this, so that all replicas remove the same lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +50,7 @@ pub struct Logs {
     new_bytes: u64,
     /// The streams of the new lines.
     new_streams: OrdSet<u32>,
+    new_stream_bytes: u64,
     /// When the first of the new lines came.
     new_since: Time,
     /// The older lines, as they came.
@@ -56,6 +61,7 @@ pub struct Logs {
     /// The batches of the last hour, by name and by the time at which they came.
     names: OrdSet<[u8; 16]>,
     came: OrdSet<(Time, [u8; 16])>,
+    seen: Seen,
     /// Of all lines.
     lines: u64,
     bytes: u64,
@@ -74,7 +80,7 @@ struct Stream {
 
 impl Logs {
     /// Adds the lines of a batch, and removes old ones. Returns the new ones: none if the batch was there before.
-    pub fn push(&mut self, now: Time, batch: Batch, keep: Keep) -> Vec<Line> {
+    pub fn push(&mut self, now: Time, mut batch: Batch, keep: Keep) -> Vec<Line> {
         self.forget_names(now);
         if let Some(name) = batch.name {
             if self.names.insert(name).is_some() {
@@ -82,12 +88,16 @@ impl Logs {
             }
             self.came.insert((now, name));
         }
+        if batch.drops_repeated {
+            self.seen.remove_repeated(&mut batch.streams);
+        }
         if self.new.is_empty() {
             self.new_since = now;
         }
         let mut added = Vec::new();
         for (labels, lines) in batch.streams {
-            if lines.is_empty() {
+            // No replica proposes larger labels. If one did, no replica could write their file.
+            if lines.is_empty() || labels.bytes() > LABELS_BYTES_MAX {
                 continue;
             }
             let (stream, labels) = self.stream(labels);
@@ -130,7 +140,7 @@ impl Logs {
             Some((labels, number)) => (*number, Arc::clone(labels)),
             None => {
                 let labels = Arc::new(labels);
-                self.last_stream += 1;
+                self.last_stream = self.free_stream_number();
                 self.stream_bytes += labels.bytes() as u64;
                 self.numbers.insert(Arc::clone(&labels), self.last_stream);
                 let stream = Stream {
@@ -143,13 +153,24 @@ impl Logs {
         };
         if self.new_streams.insert(number).is_none() {
             self.streams[&number].uses += 1;
+            self.new_stream_bytes += labels.bytes() as u64;
         }
         (number, labels)
     }
 
+    /// Returns the next number that no stream has. Numbers begin anew after the largest one.
+    fn free_stream_number(&self) -> u32 {
+        let mut number = self.last_stream.wrapping_add(1);
+        while self.streams.contains_key(&number) {
+            number = number.wrapping_add(1);
+        }
+        number
+    }
+
     /// Makes a chunk of the new lines if they are many, or if the first of them is old.
     fn end_chunk(&mut self, now: Time, keep: Keep) {
-        let is_full = self.new_bytes >= CHUNK_BYTES.min(keep.bytes / CHUNKS_MIN);
+        let is_full = self.new_bytes >= CHUNK_BYTES.min(keep.bytes / CHUNKS_MIN)
+            || self.new_stream_bytes >= NEW_STREAM_BYTES_MAX;
         let is_old = now.saturating_sub(self.new_since) >= keep.age / CHUNKS_MIN;
         let times = self.new.get_min().zip(self.new.get_max());
         let Some(((first, _), (last, _))) = times.filter(|_| is_full || is_old) else {
@@ -171,6 +192,7 @@ impl Logs {
         let streams = rows.chunk_by(|(one, _), (other, _)| one == other);
         let streams = streams.map(|rows| (rows[0].0, rows.len() as u32));
         self.new_streams.clear();
+        self.new_stream_bytes = 0;
         let chunk = Chunk {
             times,
             lines: rows.len() as u64,
@@ -215,6 +237,7 @@ impl Logs {
             self.last_chunk,
             self.stream_bytes,
             self.names.len() as u64,
+            self.seen.count() as u64,
         ];
         let mix = |digest: u64, number: u64| {
             (digest.rotate_left(7) ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15)
@@ -265,5 +288,48 @@ impl Logs {
             self.chunks[&number].content = content(number, &self.chunks[&number])?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEEP: Keep = Keep {
+        age: Time::MAX,
+        bytes: u64::MAX,
+    };
+
+    /// Adds a line to the stream of an app. Returns whether it was taken.
+    fn push(logs: &mut Logs, app: String) -> bool {
+        let labels = Labels::from_iter([("app".to_owned(), app)]);
+        let batch = Batch {
+            streams: vec![(labels, vec![Record::default()])],
+            ..Batch::default()
+        };
+        !logs.push(0, batch, KEEP).is_empty()
+    }
+
+    #[test]
+    fn the_numbers_of_streams_never_run_out() {
+        let mut logs = Logs::default();
+        push(&mut logs, "first".to_owned());
+        logs.last_stream = u32::MAX - 1;
+        for app in ["a", "b", "c"] {
+            push(&mut logs, app.to_owned());
+        }
+        let apps: BTreeSet<_> = logs.labels().filter_map(|it| it.get("app")).collect();
+        assert_eq!(apps, ["a", "b", "c", "first"].into());
+    }
+
+    #[test]
+    fn labels_cant_fill_the_memory() {
+        let mut logs = Logs::default();
+        assert!(!push(&mut logs, "x".repeat(LABELS_BYTES_MAX)));
+        let padding = "x".repeat(16_000);
+        for number in 0..11_000 {
+            assert!(push(&mut logs, format!("{number}{padding}")));
+        }
+        assert!(logs.stream_bytes <= STREAM_BYTES_MAX);
     }
 }

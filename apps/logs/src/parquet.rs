@@ -59,6 +59,8 @@ pub fn write(rows: &[Row]) -> Result<Vec<u8>> {
             .set_column_dictionary_enabled(column.clone(), false)
             .set_column_encoding(column, Encoding::DELTA_BINARY_PACKED);
     }
+    // Without their dictionary, the labels would be copied for each line. They can be a hundred times as large as the lines.
+    properties = properties.set_column_dictionary_page_size_limit("labels".into(), usize::MAX);
     // To count lines, all times are read. They hardly get smaller.
     let time = ColumnPath::from("time");
     properties = properties
@@ -211,6 +213,21 @@ fn values<T: DataType>(
 mod tests {
     use super::*;
     use bytes::Bytes;
+
+    #[test]
+    fn the_labels_of_a_stream_are_written_once() {
+        let (streams, lines, bytes) = (200, 20, 10_000);
+        let stream = |stream: u32| {
+            let label = (format!("l{stream}"), "x".repeat(bytes));
+            let line = Line::without_text(Labels::from_iter([label]).into());
+            vec![(stream, line); lines]
+        };
+        let rows: Vec<_> = (0..streams).flat_map(stream).collect();
+        let file = Bytes::from(write(&rows).expect("there is memory"));
+        let file = SerializedFileReader::new(file).expect("it is ours");
+        let written = file.metadata().row_group(0).total_byte_size() as usize;
+        assert!(written < 2 * streams as usize * bytes, "{written} bytes");
+    }
 
     #[test]
     fn places_are_read_without_the_others() {

@@ -23,6 +23,7 @@ pub async fn push(
 ) -> Result<StatusCode, Refused> {
     let mut batch = Batch {
         name: None,
+        drops_repeated: true,
         streams: streams(&headers, body)?,
     };
     let refusal = service.refuse(&mut batch);

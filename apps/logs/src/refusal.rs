@@ -5,7 +5,7 @@ use std::fmt;
 use chrono::{DateTime, SecondsFormat};
 use thiserror::Error;
 
-use crate::line::{Batch, Labels, Record, Time};
+use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Record, Time};
 
 /// The longest line, in bytes.
 pub const LINE_BYTES_MAX: usize = 256 << 10;
@@ -13,12 +13,16 @@ pub const LINE_BYTES_MAX: usize = 256 << 10;
 pub const FUTURE_MAX: Time = 10 * 60 * 1_000_000_000;
 /// The most lines that an answer names. It counts the others.
 const NAMED_MAX: usize = 10;
+/// The most characters of a stream's labels that an answer repeats.
+const SHOWN_MAX: usize = 1_000;
 
 /// Why a line is not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 enum Reason {
     #[error("a stream needs at least one label, as in {{app=\"mail\"}}")]
     NoLabels,
+    #[error("its labels take {0} bytes of memory; at most {LABELS_BYTES_MAX} are allowed")]
+    LargeLabels(usize),
     #[error("it has {0} bytes; at most {LINE_BYTES_MAX} are allowed")]
     TooLong(usize),
     #[error("it is from the future: its time may be ten minutes ahead at most")]
@@ -52,8 +56,9 @@ impl Refusal {
         let mut refusal = Self::default();
         for (labels, lines) in &mut batch.streams {
             refusal.all += lines.len();
+            let of_stream = stream_reason(labels);
             lines.retain(|line| {
-                let reason = reason(labels, line, now, age_max);
+                let reason = of_stream.or_else(|| line_reason(line, now, age_max));
                 reason.is_none_or(|reason| refusal.add(labels, line.time, reason))
             });
         }
@@ -67,19 +72,26 @@ impl Refusal {
         if self.first.len() < NAMED_MAX {
             let time = DateTime::from_timestamp_nanos(time.try_into().unwrap_or(i64::MAX));
             let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
+            let labels = labels.to_string();
             self.first.push(format!(
-                "entry with timestamp {time} ignored, reason: '{reason}' for stream: {labels}"
+                "entry with timestamp {time} ignored, reason: '{reason}' for stream: {labels:.SHOWN_MAX$}"
             ));
         }
         false
     }
 }
 
-fn reason(labels: &Labels, line: &Record, now: Time, age_max: Time) -> Option<Reason> {
+fn stream_reason(labels: &Labels) -> Option<Reason> {
+    match labels.bytes() {
+        0 => Some(Reason::NoLabels),
+        bytes if bytes > LABELS_BYTES_MAX => Some(Reason::LargeLabels(bytes)),
+        _ => None,
+    }
+}
+
+fn line_reason(line: &Record, now: Time, age_max: Time) -> Option<Reason> {
     let bytes = line.text.len() + line.metadata.bytes();
-    if labels.is_empty() {
-        Some(Reason::NoLabels)
-    } else if bytes > LINE_BYTES_MAX {
+    if bytes > LINE_BYTES_MAX {
         Some(Reason::TooLong(bytes))
     } else if line.time > now.saturating_add(FUTURE_MAX) {
         Some(Reason::Future)
@@ -111,12 +123,13 @@ mod tests {
             line(now + FUTURE_MAX + 1, ""),
         ];
         let mut batch = Batch {
-            name: None,
             streams: vec![
                 (labels("bad"), bad.clone()),
                 (labels("both"), [&good[..], &bad].concat()),
                 (Labels::default(), good.clone()),
+                (labels(&long), vec![line(now, "one")]),
             ],
+            ..Batch::default()
         };
         let refusal = Refusal::of(&mut batch, now, age_max).expect("some are bad");
         assert_eq!(batch.streams, [(labels("both"), good)]);
@@ -126,7 +139,8 @@ mod tests {
             "entry with timestamp 1970-01-01T00:09:59.999999899Z ignored, reason: 'it is too old",
             "from the future",
             "at least one label, as in {app=\"mail\"}' for stream: {},\n",
-            "total ignored: 8 out of 10",
+            "its labels take 262228 bytes of memory; at most 16384 are allowed",
+            "total ignored: 9 out of 11",
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }

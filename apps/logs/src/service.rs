@@ -11,15 +11,11 @@ use tokio::sync::{Semaphore, broadcast};
 use tokio::task::spawn_blocking;
 
 use crate::answer::Refused;
-use crate::files::Files;
+use crate::files::{FORMAT, Files};
 use crate::line::{Batch, Line, Time};
 use crate::logs::{Keep, Logs};
 use crate::machine::{Machine, Push};
 use crate::refusal::Refusal;
-
-/// The name of the group. Its number rises with the format of commands and snapshots: a group of an older version is refused, and not
-/// misread.
-const GROUP: &str = "logs-3";
 
 /// The number of requests that read lines at a time. Each may have a chunk in memory.
 const READERS_MAX: usize = 4;
@@ -41,7 +37,7 @@ impl Service {
     pub fn start(options: &ReplicaOptions, keep: Keep) -> Result<Arc<Self>, Box<dyn Error>> {
         let files = Files::open_real(options.data_dir.join("lines"))?;
         Self::with(Machine::new(files), keep, |machine| {
-            options.start(GROUP, machine)
+            options.start(FORMAT, machine)
         })
     }
 

@@ -29,7 +29,11 @@ fn push(chance: &mut Chance<'_>) -> Vec<u8> {
         bytes: 2_000 + chance.below(2_000),
     };
     Push {
-        batches: vec![Batch { name, streams }],
+        batches: vec![Batch {
+            name,
+            drops_repeated: chance.below(2) == 0,
+            streams,
+        }],
         keep,
     }
     .to_bytes()

@@ -19,6 +19,11 @@ fn open(disk: &SimDisk) -> Machine {
 
 /// Adds some lines of two streams. With this limit, they become a chunk.
 fn push(machine: &mut Machine, index: u64, bytes: u64) {
+    assert_eq!(added(machine, index, bytes), 4);
+}
+
+/// Applies the lines of [`push`], and returns how many of them were new.
+fn added(machine: &mut Machine, index: u64, bytes: u64) -> u64 {
     let labels = |app: &str| Labels::from_iter([("app".to_owned(), app.to_owned())]);
     let line = |number: u64| Record {
         time: 10 * index + number,
@@ -30,6 +35,7 @@ fn push(machine: &mut Machine, index: u64, bytes: u64) {
     let push = Push {
         batches: vec![Batch {
             name: None,
+            drops_repeated: true,
             streams: streams.into(),
         }],
         keep: Keep {
@@ -38,8 +44,7 @@ fn push(machine: &mut Machine, index: u64, bytes: u64) {
         },
     };
     let position = Position::new(index, 1);
-    let added = machine.apply(Entry::new(position, 0, &push.to_bytes().into()));
-    assert_eq!(added, 4);
+    machine.apply(Entry::new(position, 0, &push.to_bytes().into()))
 }
 
 /// Ends a batch of entries. It is saved if there were many, and here are many between two indices.
@@ -160,6 +165,38 @@ fn another_replica_gets_the_files() {
     assert_eq!(mail(&behind).unwrap(), mail(&machine).unwrap());
     assert_eq!(behind.digest(), machine.digest());
     assert_eq!(chunks(&other).len(), 3);
+}
+
+#[test]
+fn lines_in_files_are_recognised_after_a_restart_and_from_a_snapshot() {
+    let disk = SimDisk::default();
+    let mut machine = open(&disk);
+    push(&mut machine, 1, 10_000);
+    commit(&mut machine, 1);
+    assert_eq!(chunks(&disk).len(), 1);
+    drop(machine);
+    let (mut machine, mut other) = (open(&disk), open(&SimDisk::default()));
+    let (mut view, mut bytes) = (machine.snapshot().unwrap(), Vec::new());
+    view.write_to(&mut bytes).expect("there is memory");
+    other.restore(&mut &bytes[..]).expect("it is whole");
+    for machine in [&mut machine, &mut other] {
+        assert_eq!(added(machine, 1, 10_000), 0);
+        push(machine, 2, 10_000);
+    }
+    assert_eq!(machine.digest(), other.digest());
+}
+
+#[test]
+fn the_files_of_another_version_are_refused() {
+    let disk = SimDisk::default();
+    commit(&mut open(&disk), 1);
+    disk.change(&PathBuf::from("lines/state"), |bytes| {
+        bytes[4] ^= 1;
+        let checksum = crc32c::crc32c(&bytes[4..]);
+        bytes[..4].copy_from_slice(&checksum.to_le_bytes());
+    });
+    let opened = Files::open(Arc::new(disk.clone()), "lines".into());
+    assert!(opened.is_err_and(|error| error.to_string().contains("another version")));
 }
 
 #[test]

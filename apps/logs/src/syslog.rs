@@ -8,6 +8,8 @@ use crate::service::name;
 
 /// The structured data that names a message, so that it counts once.
 const ELEMENT: &str = "little-raft";
+/// The longest name of a host or an app, in bytes. RFC 5424 allows no longer ones.
+const NAME_BYTES_MAX: usize = 255;
 
 /// Returns a message as a batch of one line. One without a time, or from the future, is of now.
 pub fn batch(message: &[u8], now: Time) -> Batch {
@@ -21,7 +23,7 @@ pub fn batch(message: &[u8], now: Time) -> Batch {
     ];
     let labels = labels
         .into_iter()
-        .filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+        .filter_map(|(name, value)| Some((name.to_owned(), cut(value?, NAME_BYTES_MAX))));
     let time = message
         .timestamp
         .and_then(|time| time.timestamp_nanos_opt());
@@ -34,8 +36,7 @@ pub fn batch(message: &[u8], now: Time) -> Batch {
     let uuid = elements
         .flat_map(|element| element.params())
         .find(|(key, _)| **key == "uuid");
-    let line = message.msg.trim_start();
-    let text = line[..line.floor_char_boundary(LINE_BYTES_MAX)].to_owned();
+    let text = cut(message.msg.trim_start(), LINE_BYTES_MAX);
     let line = Record {
         time,
         text,
@@ -43,8 +44,14 @@ pub fn batch(message: &[u8], now: Time) -> Batch {
     };
     Batch {
         name: uuid.map(|(_, uuid)| name(uuid.as_bytes())),
+        // Times of syslog can be whole seconds, and each message comes alone. Only its uuid tells that it was there before.
+        drops_repeated: false,
         streams: vec![(labels.collect(), vec![line])],
     }
+}
+
+fn cut(text: &str, bytes_max: usize) -> String {
+    text[..text.floor_char_boundary(bytes_max)].to_owned()
 }
 
 #[cfg(test)]
@@ -67,6 +74,14 @@ mod tests {
             let expected = format!(r#"{{app="mail", host="one", job="syslog", level="{level}"}}"#);
             assert_eq!((labels.to_string(), &lines[0].text[..]), (expected, text));
         }
+    }
+
+    #[test]
+    fn a_long_name_is_cut() {
+        let message = format!("<13>1 - {} mail - - - sent", "x".repeat(100_000));
+        let batch = batch(message.as_bytes(), 0);
+        let host = batch.streams[0].0.get("host");
+        assert_eq!(host.map(str::len), Some(NAME_BYTES_MAX));
     }
 
     #[test]

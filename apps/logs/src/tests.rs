@@ -23,6 +23,7 @@ fn batch(name: Option<u8>, app: &str, lines: &[(Time, &str)]) -> Batch {
     });
     Batch {
         name: name.map(|name| [name; 16]),
+        drops_repeated: false,
         streams: vec![(labels(app), lines.collect())],
     }
 }
@@ -51,6 +52,22 @@ fn a_batch_that_is_sent_again_counts_once() {
     logs.push(HOUR, without_name.clone(), KEEP);
     logs.push(HOUR, without_name, KEEP);
     assert_eq!(texts(&logs), ["a", "b", "a", "b", "c", "c"]);
+}
+
+#[test]
+fn a_line_that_comes_again_in_another_batch_is_kept_once() {
+    let mut logs = Logs::default();
+    let mut added = |mut batch: Batch| {
+        batch.drops_repeated = true;
+        logs.push(0, batch, KEEP).len()
+    };
+    assert_eq!(added(batch(None, "mail", &[(5, "a"), (5, "a")])), 2);
+    assert_eq!(added(batch(None, "mail", &[(5, "a"), (5, "b")])), 1);
+    assert_eq!(added(batch(None, "mail", &[(5, "b"), (6, "a")])), 1);
+    assert_eq!(added(batch(None, "db", &[(5, "a")])), 1);
+    let mut traced = batch(None, "mail", &[(5, "a")]);
+    traced.streams[0].1[0].metadata = Labels::from_iter([("id".to_owned(), "7".to_owned())]);
+    assert_eq!([added(traced.clone()), added(traced)], [1, 0]);
 }
 
 #[test]

@@ -1,0 +1,91 @@
+//! Recognises lines that a client sends again.
+//!
+//! The fingerprints are a part of the replicated state. No file is read to find a line, so all replicas decide alike, also one whose
+//! file is damaged.
+
+use std::mem;
+
+use imbl::OrdSet;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::line::{Labels, Record, Time};
+
+/// The number of the last lines that are remembered at least. At most, it is twice as many.
+const GENERATION_LINES: usize = 500_000;
+
+/// The time of a line, and a hash of its labels, its text and its metadata. Only lines of the same nanosecond can collide.
+type Fingerprint = (Time, u64);
+
+/// The fingerprints of the last lines, in two generations. The older one is forgotten as a whole.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Seen {
+    newer: OrdSet<Fingerprint>,
+    older: OrdSet<Fingerprint>,
+}
+
+impl Seen {
+    /// Removes the lines that an earlier request had, and remembers the others. Equal lines of one request all stay: a program can
+    /// write the same text twice within one tick of its clock.
+    pub fn remove_repeated(&mut self, streams: &mut [(Labels, Vec<Record>)]) {
+        let mut new = Vec::new();
+        for (labels, lines) in streams {
+            let stream = xxh3_64(&encode(labels));
+            lines.retain(|line| {
+                let fingerprint = (line.time, xxh3_64_with_seed(&encode(line), stream));
+                let is_new = !self.contains(&fingerprint);
+                new.extend(is_new.then_some(fingerprint));
+                is_new
+            });
+        }
+        for fingerprint in new {
+            if self.newer.len() >= GENERATION_LINES {
+                self.older = mem::take(&mut self.newer);
+            }
+            self.newer.insert(fingerprint);
+        }
+    }
+
+    /// Returns how many lines are remembered.
+    pub fn count(&self) -> usize {
+        self.newer.len() + self.older.len()
+    }
+
+    fn contains(&self, fingerprint: &Fingerprint) -> bool {
+        self.newer.contains(fingerprint) || self.older.contains(fingerprint)
+    }
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("texts and numbers can be written")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_oldest_generation_is_forgotten() {
+        let is_new = |seen: &mut Seen, time| {
+            let line = Record {
+                time,
+                ..Record::default()
+            };
+            let mut streams = [(Labels::default(), vec![line])];
+            seen.remove_repeated(&mut streams);
+            !streams[0].1.is_empty()
+        };
+        let others: OrdSet<_> = (1..GENERATION_LINES as u64).map(|it| (0, it)).collect();
+        let mut seen = Seen {
+            newer: others.clone(),
+            ..Seen::default()
+        };
+        assert!(is_new(&mut seen, 1) && is_new(&mut seen, 2));
+        assert!(!is_new(&mut seen, 1));
+        seen.newer = others.union(seen.newer);
+        assert_eq!(seen.count(), 2 * GENERATION_LINES);
+        assert!(is_new(&mut seen, 3));
+        assert_eq!(seen.count(), GENERATION_LINES + 1);
+        assert!(!is_new(&mut seen, 2) && is_new(&mut seen, 1));
+    }
+}
