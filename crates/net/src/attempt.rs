@@ -61,6 +61,8 @@ impl Attempt {
         greeting: &Greeting,
         shared: &Shared,
     ) -> Result<Self, HandshakeError> {
+        // This comes first, because the first bytes must follow the connection at once.
+        let session = shared.tls.as_ref().map(|tls| tls.dial(name)).transpose()?;
         let stream = begin_to_connect(target)?;
         set_socket_options(&stream)?;
         // The machine of a peer can vanish without closing the connection. Without this option it would take minutes to
@@ -68,7 +70,6 @@ impl Attempt {
         #[cfg(target_os = "linux")]
         sockopt::set_tcp_user_timeout(&stream, shared.options.stall_timeout.as_millis() as u32)
             .map_err(io::Error::from)?;
-        let session = shared.tls.as_ref().map(|tls| tls.dial(name)).transpose()?;
         Ok(Self {
             target,
             dialed: Dialed { stream, session },

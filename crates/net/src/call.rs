@@ -84,10 +84,11 @@ impl Dialed {
     ) -> Result<(Hello, Self), JoinError> {
         let mut error = io::Error::new(ErrorKind::NotFound, "the name has no address");
         for target in address.to_socket_addrs()? {
+            // This comes first, because the first bytes must follow the connection at once.
+            let session = tls.map(|tls| tls.dial(address)).transpose()?;
             let dialed = TcpStream::connect_timeout(&target, timeout).and_then(|stream| {
                 set_socket_options(&stream)?;
                 stream.set_read_timeout(Some(timeout))?;
-                let session = tls.map(|tls| tls.dial(address)).transpose()?;
                 let mut dialed = Self { stream, session };
                 let answer = dialed.talk(|channel| exchange(greeting, channel))?;
                 Ok((answer, dialed))

@@ -17,6 +17,9 @@ use crate::shared::{Shared, lock};
 use crate::wake::Waker;
 use crate::{BindError, Counts, Handler, Hello, Options, Tls, frame};
 
+/// The connections that may wait in the system's queue. A dialer that finds the queue full tries again only after a second.
+const BACKLOG: i32 = 4096;
+
 /// A bound address that does not accept connections yet. Peers that dial it wait until [`Listener::start`].
 #[derive(Debug)]
 pub struct Listener {
@@ -247,6 +250,7 @@ impl Endpoint {
 
 fn listen(address: &str) -> Result<(TcpListener, SocketAddr), BindError> {
     let bound = TcpListener::bind(address).and_then(|socket| {
+        rustix::net::listen(&socket, BACKLOG)?;
         let local = socket.local_addr()?;
         Ok((socket, local))
     });

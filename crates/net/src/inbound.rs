@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{IpAddr, Shutdown, TcpListener, TcpStream};
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -13,8 +13,15 @@ use little_raft_core::message::Class;
 use rustix::event::PollFlags;
 
 use crate::dial::set_socket_options;
+use crate::handshakes::Handshakes;
 use crate::shared::{Shared, lock};
 use crate::{Hello, reader};
+
+/// The most connections of one peer and class through which no message has come. One more closes the oldest. A peer makes a few
+/// beside each other while it gets no answer.
+const UNUSED_MAX: usize = 32;
+/// The wait before the acceptor tries again to make room for a handshake.
+const CROWDED_PAUSE: Duration = Duration::from_millis(1);
 
 /// The accepted connections, numbered in the order in which they came.
 #[derive(Default)]
@@ -30,24 +37,20 @@ struct Connection {
     sender: Option<(ReplicaId, Class)>,
     /// The start of that peer.
     boot: u64,
+    /// Whether a message has come through it.
+    is_used: bool,
 }
 
 impl Inbound {
-    /// Registers a connection whose handshake begins. If too many connections are in their handshake, the oldest of
-    /// them is closed, because an honest handshake takes only a moment.
-    fn begin(&self, number: u64, stream: Arc<TcpStream>, max_handshakes: usize) {
-        let mut connections = lock(&self.connections);
+    fn begin(&self, number: u64, stream: Arc<TcpStream>) {
         let connection = Connection {
             stream,
             has_greeted: false,
             sender: None,
             boot: 0,
+            is_used: false,
         };
-        connections.insert(number, connection);
-        let pending = connections.values().filter(|one| !one.has_greeted);
-        if pending.clone().count() > max_handshakes.max(1) {
-            pending.take(1).for_each(close);
-        }
+        lock(&self.connections).insert(number, connection);
     }
 
     /// Notes that a dialer which is no peer has said what it wants. Returns how many such connections there are.
@@ -76,6 +79,9 @@ impl Inbound {
             (connection.sender, connection.boot) = (sender, peer.boot);
             connection.has_greeted = true;
         }
+        let same = connections.values().filter(|one| one.sender == sender);
+        let unused = same.filter(|one| !one.is_used);
+        unused.rev().skip(UNUSED_MAX).for_each(close);
         other
     }
 
@@ -84,12 +90,14 @@ impl Inbound {
     ///
     /// A connection of a later start stays: two replicas with copies of one data directory would close each other's for ever.
     pub(crate) fn is_used(&self, number: u64) {
-        let connections = lock(&self.connections);
-        let Some(used) = connections.get(&number) else {
+        let mut connections = lock(&self.connections);
+        let Some(used) = connections.get_mut(&number) else {
             return;
         };
+        used.is_used = true;
+        let (sender, boot) = (used.sender, used.boot);
         let older = connections.range(..number).map(|(_, one)| one);
-        let replaced = older.filter(|one| one.sender == used.sender && one.boot <= used.boot);
+        let replaced = older.filter(|one| one.sender == sender && one.boot <= boot);
         replaced.for_each(close);
     }
 
@@ -123,13 +131,18 @@ fn close(connection: &Connection) {
 
 /// Accepts connections until stopped.
 pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
-    let mut number = 0;
+    let (mut number, mut handshakes) = (0, Handshakes::default());
+    let places = shared.options.max_handshakes.max(1);
     while !shared.is_stopping() {
+        if !handshakes.make_room(places) {
+            let _ = shared.acceptor.wait([], Some(CROWDED_PAUSE));
+            continue;
+        }
         let (mut came, mut pause) = (false, None);
         for listener in listeners {
-            let accepted = listener.accept().and_then(|(stream, _)| {
+            let accepted = listener.accept().and_then(|(stream, from)| {
                 number += 1;
-                accept(number, stream, shared)
+                accept(number, stream, from.ip(), &mut handshakes, shared)
             });
             match accepted {
                 Ok(()) => came = true,
@@ -148,19 +161,23 @@ pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
     }
 }
 
-fn accept(number: u64, stream: TcpStream, shared: &Arc<Shared>) -> io::Result<()> {
+fn accept(
+    number: u64,
+    stream: TcpStream,
+    from: IpAddr,
+    handshakes: &mut Handshakes,
+    shared: &Arc<Shared>,
+) -> io::Result<()> {
     stream.set_nonblocking(false)?;
     set_socket_options(&stream)?;
     let stream = Arc::new(stream);
-    let max_handshakes = shared.options.max_handshakes;
-    shared
-        .inbound
-        .begin(number, Arc::clone(&stream), max_handshakes);
+    shared.inbound.begin(number, Arc::clone(&stream));
+    let handshake = handshakes.begin(stream, from, &shared.options);
     let spawned = thread::Builder::new()
         .name("little-raft-read".into())
         .spawn({
             let shared = Arc::clone(shared);
-            move || reader::run(number, &stream, &shared)
+            move || reader::run(number, &handshake, &shared)
         });
     match spawned {
         Ok(thread) => {

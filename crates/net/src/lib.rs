@@ -18,7 +18,7 @@
 //! - **No bytes from outside** can cause a panic or an allocation beyond a limit (rule 11).
 //!
 //! Reading order: `endpoint.rs` is the API. A message leaves through `link.rs` and `writer.rs`, and arrives through
-//! `inbound.rs` and `reader.rs`. `dial.rs`, `race.rs`, `attempt.rs` and `hello.rs` make connections, and `addresses.rs` says
+//! `inbound.rs`, `handshakes.rs` and `reader.rs`. `dial.rs`, `race.rs`, `attempt.rs` and `hello.rs` make connections, and `addresses.rs` says
 //! where to. `peers.rs` decides who is a peer.
 //! `call.rs` and `ask.rs` are for those who are no peers. `tls.rs` encrypts. `FORMAT.md` describes the bytes.
 
@@ -35,6 +35,7 @@ mod frame;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
+mod handshakes;
 mod hello;
 mod inbound;
 mod link;

@@ -26,11 +26,12 @@ impl Tls {
         match self.0 {}
     }
 
-    pub(crate) fn accept<'a>(
+    pub(crate) fn accept<S>(
         &self,
-        _stream: &'a TcpStream,
+        _stream: &TcpStream,
+        _socket: S,
         _deadline: Instant,
-    ) -> io::Result<&'a TcpStream> {
+    ) -> io::Result<S> {
         match self.0 {}
     }
 }

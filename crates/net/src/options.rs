@@ -26,9 +26,12 @@ pub struct Options {
     pub min_backoff: Duration,
     /// The maximum wait between dials.
     pub max_backoff: Duration,
-    /// The maximum number of incoming connections in their handshake. One more closes the oldest.
+    /// The maximum number of incoming connections in their handshake. One more closes one whose dialer is late, from the address
+    /// that has the most. If there is none, further connections wait.
     pub max_handshakes: usize,
-    /// The maximum number of connections from programs outside of the group. One more is refused.
+    /// The time after which a dialer is late with its reply in the TLS handshake. It counts only while there are too many handshakes.
+    pub handshake_round_trip: Duration,
+    /// The maximum number of connections from programs outside of the group, and from replicas that ask to join. One more is refused.
     pub max_callers: usize,
 }
 
@@ -47,6 +50,7 @@ impl Default for Options {
             min_backoff: Duration::from_millis(20),
             max_backoff: Duration::from_millis(500),
             max_handshakes: 64,
+            handshake_round_trip: Duration::from_millis(25),
             max_callers: 256,
         }
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use little_raft_core::{Codec, Message, ReplicaId};
 
 use crate::frame::{self, End, Frames};
+use crate::handshakes::Handshake;
 use crate::hello::{
     Answer, Greeting, HEAD_BYTES, Purpose, check_body, check_version, greeting_head,
 };
@@ -21,43 +22,50 @@ use crate::{Newcomer, Reason, Refusal, Side};
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads until the connection ends, this side closes it, or the peer breaks the protocol.
-pub(crate) fn run(number: u64, stream: &TcpStream, shared: &Arc<Shared>) {
+pub(crate) fn run(number: u64, socket: &Handshake, shared: &Arc<Shared>) {
     let _end = EndOnDrop { number, shared };
     let deadline = Instant::now() + shared.options.handshake_timeout;
     let Some(tls) = &shared.tls else {
-        return talk(number, stream, stream, shared, deadline);
+        return talk(number, socket, socket, shared, deadline);
     };
-    match tls.accept(stream, deadline) {
-        Ok(channel) => talk(number, stream, channel, shared, deadline),
+    match tls.accept(socket.stream(), socket, deadline) {
+        Ok(channel) => talk(number, socket, channel, shared, deadline),
         Err(error) => {
             if let End::Fault(reason) = end_of(&error) {
-                refuse(stream, shared, None, reason);
+                refuse(socket.stream(), shared, None, reason);
             }
         }
     }
 }
 
-/// Does the handshake, and reads frames. All bytes go through `channel`, whose socket is `stream`.
+/// Does the handshake, and reads frames. All bytes go through `channel`, which reads and writes `socket`.
 fn talk(
     number: u64,
-    stream: &TcpStream,
+    socket: &Handshake,
     mut channel: impl Read + Write,
     shared: &Arc<Shared>,
     deadline: Instant,
 ) {
+    let stream = socket.stream();
     let greeted = handshake(stream, &mut channel, shared, deadline);
+    // A connection that stays is counted among the peers or the callers from now on.
+    if greeted
+        .as_ref()
+        .is_ok_and(|it| it.purpose != Purpose::Identify)
+    {
+        socket.end();
+    }
     match greeted.map(|greeting| (greeting.purpose, greeting)) {
         Ok((Purpose::Identify, _)) => drop(welcome(stream, &mut channel, shared)),
-        Ok((Purpose::Call, _)) => {
+        Ok((Purpose::Call | Purpose::Join { .. }, _))
+            if shared.inbound.greeted_by_stranger(number) > shared.options.max_callers =>
+        {
             let limit = shared.options.max_callers;
-            if shared.inbound.greeted_by_stranger(number) > limit {
-                let text = format!("{limit} programs are connected to it already; ask another one");
-                return drop(channel.write_all(&Answer::Refused(text).encode()));
-            }
-            answer_calls(stream, channel, shared);
+            let text = format!("{limit} programs are connected to it already; ask another one");
+            drop(channel.write_all(&Answer::Refused(text).encode()));
         }
+        Ok((Purpose::Call, _)) => answer_calls(stream, channel, shared),
         Ok((Purpose::Join { witness }, greeting)) => {
-            shared.inbound.greeted_by_stranger(number);
             let newcomer = Newcomer {
                 replica: greeting.who.replica,
                 address: greeting.address,

@@ -124,15 +124,15 @@ impl Tls {
         Ok(Session(connection))
     }
 
-    /// Does the TLS handshake with a dialer.
-    pub(crate) fn accept<'a>(
+    /// Does the TLS handshake with a dialer. All bytes go through `socket`, which reads and writes `stream`.
+    pub(crate) fn accept<S: Read + Write>(
         &self,
-        stream: &'a TcpStream,
+        stream: &TcpStream,
+        mut socket: S,
         deadline: Instant,
-    ) -> io::Result<Accepted<'a>> {
+    ) -> io::Result<Accepted<S>> {
         let config = self.server_config()?.into();
         let mut connection = ServerConnection::new(config).map_err(unusable)?;
-        let mut socket = stream;
         while connection.is_handshaking() {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -149,7 +149,7 @@ impl Tls {
             }
             outcome.map_err(explained)?;
         }
-        Ok(StreamOwned::new(connection, stream))
+        Ok(StreamOwned::new(connection, socket))
     }
 
     fn client_config(&self) -> io::Result<ClientConfig> {
@@ -262,7 +262,7 @@ fn explained(error: Error) -> io::Error {
 }
 
 /// A connection that was accepted. It can be read and written like a socket.
-pub(crate) type Accepted<'a> = StreamOwned<ServerConnection, &'a TcpStream>;
+pub(crate) type Accepted<S> = StreamOwned<ServerConnection, S>;
 
 /// The TLS side of a dialed connection.
 #[derive(Debug)]
@@ -350,7 +350,9 @@ mod tests {
             move || {
                 let (stream, _) = listener.accept().expect("somebody dials");
                 let deadline = Instant::now() + Duration::from_secs(20);
-                let mut channel = tls.accept(&stream, deadline).expect("it is trusted");
+                let mut channel = tls
+                    .accept(&stream, &stream, deadline)
+                    .expect("it is trusted");
                 let mut heard = [0; 6];
                 channel.read_exact(&mut heard[..3]).expect("it speaks");
                 channel.write_all(b"!").expect("it listens");

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, BytesMut};
 use common::*;
 use little_raft_core::{Codec, ReplicaId};
-use little_raft_net::{Hello, Options, WIRE_VERSION};
+use little_raft_net::{Caller, Hello, Newcomer, Options, WIRE_VERSION, ask_to_join};
 
 fn strict() -> Options {
     Options {
@@ -50,10 +50,14 @@ fn greeted(to: &End) -> TcpStream {
     stream
         .write_all(&greeting(WIRE_VERSION, CLUSTER, 1, 2))
         .unwrap();
+    is_welcomed(&mut stream);
+    stream
+}
+
+fn is_welcomed(stream: &mut TcpStream) {
     let mut answer = [0; 45];
     stream.read_exact(&mut answer).unwrap();
     assert_eq!((&answer[..4], answer[8]), (&b"LRan"[..], 0));
-    stream
 }
 
 fn ends(mut stream: TcpStream) {
@@ -209,8 +213,59 @@ fn many_silent_connections_do_not_keep_a_peer_out() {
         .collect();
     let host = (two, start(three, hello(3), peers([(2, &second)])));
     still_works(&host);
-    // The oldest connection was closed.
-    ends(silent.into_iter().next().unwrap());
+    wait_until_closed(&silent, 26);
+}
+
+/// Fails if connections from one machine close the handshake of another. Only Linux has all of 127.0.0.0/8 on loopback.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_flood_from_another_address_closes_no_slow_handshake() {
+    use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
+
+    let two = start(
+        listen_with(patient()),
+        hello(2),
+        peers([(1, "127.0.0.1:1")]),
+    );
+    let slow = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+    bind(&slow, &std::net::SocketAddr::from(([127, 0, 0, 2], 0))).unwrap();
+    connect(&slow, &two.tcp.local_addr()).unwrap();
+    let (mut slow, bytes) = (TcpStream::from(slow), greeting(WIRE_VERSION, CLUSTER, 1, 2));
+    slow.write_all(&bytes[..20]).unwrap();
+    let flood = flood(&two.address, &[&[], &bytes[..20], b"GET / HTTP/1.1"]);
+    slow.write_all(&bytes[20..]).unwrap();
+    is_welcomed(&mut slow);
+    drop(flood);
+}
+
+/// Fails if each greeting in a peer's name keeps a thread for ever.
+#[test]
+fn connections_that_only_greet_are_bounded_and_leave_the_used_one_open() {
+    let (two, _three) = host();
+    let mut used = greeted(&two);
+    used.write_all(&frame(&read(1, 2, 1).to_bytes())).unwrap();
+    two.recorder.wait_messages(1);
+    let unused: Vec<_> = (0..50).map(|_| greeted(&two)).collect();
+    wait_until_closed(&unused, 50 - 32);
+    used.write_all(&frame(&read(1, 2, 2).to_bytes())).unwrap();
+    two.recorder.wait_messages(2);
+}
+
+#[test]
+fn replicas_that_ask_to_join_count_among_the_callers() {
+    let options = Options {
+        max_callers: 1,
+        ..Options::default()
+    };
+    let two = start(listen_with(options), hello(2), peers([]));
+    let _caller = Caller::dial(&two.address, TIMEOUT, None).unwrap();
+    let newcomer = Newcomer {
+        replica: ReplicaId(9),
+        address: "127.0.0.1:1".into(),
+        witness: false,
+    };
+    let refused = ask_to_join(&two.address, &newcomer, TIMEOUT, None).unwrap_err();
+    assert!(refused.to_string().contains("1 programs"), "{refused}");
 }
 
 fn refuses(dialer: Hello, wanted: u64, theirs: &str) {

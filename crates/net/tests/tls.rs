@@ -5,14 +5,17 @@ mod authority;
 mod common;
 
 use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
+use std::thread;
 use std::time::Duration;
 
 use authority::{Authority, Issued, Side};
 use bytes::Bytes;
 use common::*;
 use little_raft_core::ReplicaId;
-use little_raft_net::{Tls, ask};
+use little_raft_net::{Caller, Options, Tls, ask};
 
 /// A folder for certificates, which is deleted when this value is dropped.
 struct Folder(PathBuf);
@@ -155,4 +158,93 @@ fn a_file_of_revoked_ones_must_have_a_list() {
     let wrong = own.map(|it| it.refuse_revoked(ours.certificate()));
     let error = ask(&one.address, Duration::from_secs(20), wrong.as_ref()).unwrap_err();
     assert!(error.to_string().contains("no list of them"), "{error}");
+}
+
+/// A dialer whose bytes the test carries to an endpoint.
+struct Relayed {
+    dialer: thread::JoinHandle<bool>,
+    near: TcpStream,
+    /// The dialer's first message.
+    client_hello: Vec<u8>,
+}
+
+impl Relayed {
+    fn dial(tls: Option<Tls>) -> Self {
+        let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = relay.local_addr().unwrap().to_string();
+        let dialer = thread::spawn(move || Caller::dial(&address, TIMEOUT, tls.as_ref()).is_ok());
+        let (mut near, _) = relay.accept().unwrap();
+        let mut client_hello = vec![0; 5];
+        near.read_exact(&mut client_hello).unwrap();
+        let length = u16::from_be_bytes([client_hello[3], client_hello[4]]);
+        let mut rest = (&near).take(length.into());
+        rest.read_to_end(&mut client_hello).unwrap();
+        Self {
+            dialer,
+            near,
+            client_hello,
+        }
+    }
+
+    /// Carries all further bytes. Returns whether the dialer is welcomed.
+    fn finish(self, far: &TcpStream) -> bool {
+        let carry = |mut from: &TcpStream, mut to: &TcpStream| {
+            let _ = io::copy(&mut from, &mut to);
+            let _ = to.shutdown(Shutdown::Both);
+        };
+        thread::scope(|threads| {
+            threads.spawn(|| carry(&self.near, far));
+            carry(far, &self.near);
+        });
+        self.dialer.join().unwrap()
+    }
+}
+
+/// Fails if connections that come during an honest handshake's round trip close it.
+#[test]
+fn a_flood_from_the_same_address_closes_no_handshake_that_goes_on() {
+    let folder = Folder::new("flood");
+    let authority = Authority::new(&folder.0);
+    let certificates = tls(&authority.issue("one"), &authority);
+    let listener = listen_with(patient()).secured_by(certificates.clone());
+    let one = start(listener, hello(1), peers([]));
+    let honest = Relayed::dial(certificates);
+    // The endpoint must have answered before the flood begins.
+    let mut far = TcpStream::connect(&one.address).unwrap();
+    far.write_all(&honest.client_hello).unwrap();
+    far.peek(&mut [0]).unwrap();
+    let beginnings = [&[], &honest.client_hello[..40], b"GET / HTTP/1.1"];
+    let _flood = flood(&one.address, &beginnings);
+    assert!(honest.finish(&far));
+}
+
+/// Fails if dialers that begin like honest ones keep their places.
+#[test]
+fn a_flood_of_begun_handshakes_keeps_no_peer_out_and_closes_no_link() {
+    let folder = Folder::new("begun");
+    let authority = Authority::new(&folder.0);
+    let certificates = tls(&authority.issue("one"), &authority);
+    let options = Options {
+        handshake_round_trip: Options::default().handshake_round_trip,
+        ..patient()
+    };
+    let listener = listen_with(options).secured_by(certificates.clone());
+    let nowhere = "127.0.0.1:1";
+    let one = start(listener, hello(1), peers([(2, nowhere), (3, nowhere)]));
+    let peer = |id| {
+        let listener = listen().secured_by(certificates.clone());
+        start(listener, hello(id), peers([(1, &one.address)]))
+    };
+    let two = peer(2);
+    two.tcp.send(ReplicaId(1), read(2, 1, 1));
+    one.recorder.wait_messages(1);
+    let client_hello = Relayed::dial(certificates.clone()).client_hello;
+    let _flood = flood(&one.address, &[&client_hello]);
+    two.tcp.send(ReplicaId(1), read(2, 1, 2));
+    one.recorder.wait_messages(2);
+    let three = peer(3);
+    until("the new peer is heard", || {
+        three.tcp.send(ReplicaId(1), read(3, 1, 3));
+        one.recorder.with(|record| record.messages.len() > 2)
+    });
 }

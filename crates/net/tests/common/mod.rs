@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
+use std::net::TcpStream;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
@@ -232,4 +233,39 @@ pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
         assert!(Instant::now() < end, "waited in vain until {what}");
         thread::sleep(Duration::from_millis(5));
     }
+}
+
+/// Returns options with which no time limit ends a handshake.
+pub fn patient() -> Options {
+    Options {
+        handshake_timeout: Duration::from_secs(600),
+        handshake_round_trip: Duration::from_secs(600),
+        ..Options::default()
+    }
+}
+
+/// Makes 300 connections, each of which sends one of `beginnings`, and then nothing. Returns when the endpoint has closed all that
+/// it has no place for.
+pub fn flood(address: &str, beginnings: &[&[u8]]) -> Vec<TcpStream> {
+    let connect = |bytes: &&[u8]| {
+        let mut stream = TcpStream::connect(address).unwrap();
+        // The endpoint may have closed it already.
+        let _ = stream.write_all(bytes);
+        stream
+    };
+    let all: Vec<_> = beginnings.iter().cycle().take(300).map(connect).collect();
+    wait_until_closed(&all, all.len() - Options::default().max_handshakes);
+    all
+}
+
+/// Waits until the other side has closed `count` of these connections.
+pub fn wait_until_closed(all: &[TcpStream], count: usize) {
+    let is_closed = |stream: &&TcpStream| {
+        stream.set_nonblocking(true).unwrap();
+        let rest = io::copy(&mut &**stream, &mut io::sink());
+        !rest.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    };
+    until("enough are closed", || {
+        all.iter().filter(is_closed).count() >= count
+    });
 }
