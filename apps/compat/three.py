@@ -1,15 +1,26 @@
 """Three replicas of an app, as its command `demo` starts them."""
 
+import atexit
 import os
 import pathlib
 import re
 import signal
 import subprocess
+import sys
 import tempfile
 import threading
 import time
 
 PROFILE = os.environ.get("PROFILE", "release")
+
+
+def fail_at_the_end(failure):
+    """Python only prints the exception of a thread. With this hook, the test fails, too."""
+    threading.__excepthook__(failure)
+    atexit.register(lambda: (sys.stdout.flush(), os._exit(1)))
+
+
+threading.excepthook = fail_at_the_end
 
 
 def address(port, replica):

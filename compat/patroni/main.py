@@ -217,6 +217,7 @@ class Client:
                 self.seconds.append(time.time())
 
     def stop(self):
+        assert self.stopping.is_set() or all(thread.is_alive() for thread in self.threads), "a thread of the client has failed"
         self.stopping.set()
         for thread in self.threads:
             thread.join(30)

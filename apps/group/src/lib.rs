@@ -3,6 +3,7 @@
 mod metrics;
 mod options;
 mod port;
+mod process;
 mod replace;
 mod three;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 pub use metrics::{METRICS_TYPE, metrics};
 pub use options::ReplicaOptions;
 pub use port::Port;
+pub use process::end_process_with;
 pub use replace::ReplaceOptions;
 pub use three::ThreeOptions;
 

@@ -1,13 +1,12 @@
 //! The options of one replica.
 
 use std::error::Error;
-use std::io::{Read, stdin};
 use std::path::PathBuf;
-use std::{process, thread};
 
-use little_raft::status::StatusWatch;
 use little_raft::{Builder, Replica, StateMachine};
 use tokio::net::TcpListener;
+
+use crate::process::end_process_with_input;
 
 /// The options that each replica has, whatever it replicates.
 #[derive(clap::Args, Clone, Debug)]
@@ -48,7 +47,7 @@ impl ReplicaOptions {
         listener.map_err(|error| format!("can't listen at {}: {error}", self.listen))
     }
 
-    /// Starts the replica of a group of this name, and says on the standard error who leads. The process ends when the replica does.
+    /// Starts the replica of a group of this name. A program then calls [`end_process_with`](crate::end_process_with).
     ///
     /// # Errors
     /// If the replica can't start.
@@ -71,11 +70,7 @@ impl ReplicaOptions {
         set: impl FnOnce(Builder<M>) -> Builder<M>,
     ) -> Result<Replica<M>, Box<dyn Error>> {
         if self.with_parent {
-            thread::spawn(|| {
-                // An error ends the input, too.
-                let _ = stdin().read_to_end(&mut Vec::new());
-                process::exit(0);
-            });
+            end_process_with_input();
         }
         // Groups of other programs with the same addresses are others.
         let replica = Replica::builder(self.id).cluster_token(name);
@@ -86,22 +81,6 @@ impl ReplicaOptions {
         };
         let replica = set(replica.data_dir(&self.data_dir)).start(machine)?;
         eprintln!("replica {} has started", self.id);
-        let watch = replica.watch_status();
-        thread::spawn(move || report(watch));
         Ok(replica)
-    }
-}
-
-fn report(mut watch: StatusWatch) {
-    let mut leader = None;
-    while let Ok(status) = watch.next().wait() {
-        if let Some(reason) = status.stopped {
-            eprintln!("replica {} has stopped: {reason}", status.id);
-            process::exit(reason.is_failure().into());
-        }
-        if status.leader != leader && status.leader == Some(status.id) {
-            eprintln!("replica {} leads", status.id);
-        }
-        leader = status.leader;
     }
 }

@@ -128,7 +128,7 @@ def main():
             source.join()
 
         queries = {"rsyslog": '{app="rsyslog"}', "pino": '{source="pino"}', "python": '{source="python"}'}
-        lost = repeated = 0
+        lost = repeated = different = 0
         for source, query in queries.items():
             expected = [f"line {number}" for number in range(LINES[source])]
             end = time.monotonic() + 60
@@ -137,6 +137,7 @@ def main():
             lost += len(set(expected) - set(lines))
             repeated += len(lines) - len(set(lines))
             if lines != expected:
+                different += 1
                 at = next((at for at, pair in enumerate(zip(lines, expected)) if pair[0] != pair[1]), len(lines))
                 print(f"{source}: {len(lines)} lines, different from number {at} on: {lines[at : at + 5]}")
             for port in three.ports()[1:]:
@@ -145,7 +146,7 @@ def main():
         rsyslog.process.wait()
         total = sum(LINES.values())
         print(f"{total} lines, {three.kills} kills and a restart of rsyslog, lost: {lost}, twice: {repeated}")
-        assert lost == repeated == 0
+        assert lost == repeated == different == 0
 
 
 main()

@@ -141,6 +141,7 @@ async fn serve(
 ) -> Result<(), Box<dyn Error>> {
     let listener = options.bind().await?;
     let service = Service::start(options, keep)?;
+    apps_group::end_process_with(service.watch_status());
     let http = port::share(listener, Arc::clone(&service), users.is_some())?;
     Ok(axum::serve(http, router(service, users)).await?)
 }

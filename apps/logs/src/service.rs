@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use apps_group::{PATIENCE, ReplicaOptions};
 use little_raft::error::{ProposeError, ReadError};
+use little_raft::status::StatusWatch;
 use little_raft::{Replica, Status};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Semaphore, broadcast};
@@ -63,6 +64,11 @@ impl Service {
     /// Returns what the replica knows of itself and the group.
     pub fn status(&self) -> Status {
         self.replica.status()
+    }
+
+    /// Returns a watch of the replica's status.
+    pub fn watch_status(&self) -> StatusWatch {
+        self.replica.watch_status()
     }
 
     /// The group's time.

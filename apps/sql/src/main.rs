@@ -87,6 +87,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let listener = options.replica.bind().await?;
     let address = listener.local_addr()?;
     let service = Service::start(&options.replica, address.port())?;
+    apps_group::end_process_with(service.replica.watch_status());
     let clients = Clients {
         port: Port::new(listener)?,
         address,

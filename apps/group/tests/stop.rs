@@ -1,0 +1,64 @@
+//! A replica that a test starts must not end the test's process: the tests that still run would count as passed.
+
+use std::net::TcpListener;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, io, thread};
+
+use apps_group::ReplicaOptions;
+use clap::Parser;
+use little_raft::{Entry, StateMachine};
+
+/// With this variable, the test is the inner one. Its value is the data directory.
+const INNER: &str = "APPS_GROUP_INNER_TEST";
+
+#[derive(Parser)]
+struct Options {
+    #[command(flatten)]
+    replica: ReplicaOptions,
+}
+
+struct Nothing;
+
+impl StateMachine for Nothing {
+    type Response = ();
+    type Snapshot = Vec<u8>;
+
+    fn apply(&mut self, _: Entry<'_>) {}
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+
+    fn restore(&mut self, _: &mut dyn io::Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn stop_a_replica_and_fail(directory: &str) {
+    let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+    let members = format!("--members=1={}", free.expect("there is a free port"));
+    let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
+    let replica = options.replica.start("test", Nothing).expect("it starts");
+    let _ = replica.stop().wait();
+    // A thread that ends the process would do it now.
+    thread::sleep(Duration::from_millis(300));
+    panic!("the failure after the stop");
+}
+
+#[test]
+fn a_test_can_fail_after_its_replica_has_stopped() {
+    if let Ok(directory) = env::var(INNER) {
+        return stop_a_replica_and_fail(&directory);
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut inner = Command::new(env::current_exe().expect("it has a path"));
+    let ended = inner
+        .env(INNER, directory.path())
+        .arg("--nocapture")
+        .output();
+    let ended = ended.expect("it starts");
+    let said = String::from_utf8_lossy(&ended.stderr);
+    assert!(said.contains("the failure after the stop"), "{said}");
+    assert!(!ended.status.success());
+}
