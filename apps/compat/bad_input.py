@@ -86,7 +86,7 @@ def logs(three):
         (line(app, 5), 400, "too old"),
         (line(app, "soon"), 400, "no time in nanoseconds"),
         (line(app, now, "x" * 300_000), 400, "at most 262144 are allowed"),
-        (line(app, now, "x" * 8_388_608), 413, "length limit exceeded"),
+        (line(app, now, "x" * 8_388_608), 413, "8388608 bytes at most"),
         (b"{", 400, "EOF"),
         (line(app, now), 204, ""),
     ]:

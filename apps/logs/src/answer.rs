@@ -5,6 +5,8 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
+use crate::logs::SelectError;
+
 /// A request that is not carried out, and why.
 #[derive(Debug)]
 pub struct Refused(StatusCode, String);
@@ -20,9 +22,23 @@ impl Refused {
         Self::new(StatusCode::BAD_REQUEST, reason)
     }
 
+    /// The client must send less at once.
+    pub fn too_large(reason: impl Display) -> Self {
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
+    }
+
     /// The client can send the same again.
     pub fn unavailable(reason: impl Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
+    }
+}
+
+impl From<SelectError> for Refused {
+    fn from(error: SelectError) -> Self {
+        match error {
+            SelectError::TooLarge => Self::bad(error),
+            SelectError::File(_) | SelectError::Left => Self::unavailable(error),
+        }
     }
 }
 

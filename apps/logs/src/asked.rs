@@ -2,41 +2,51 @@
 
 use std::ops::Range;
 use std::str::FromStr;
+use std::sync::Arc;
 
-use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
 use axum::http::header;
 use chrono::DateTime;
 
 use crate::answer::Refused;
+use crate::body;
 use crate::compute::Moments;
 use crate::line::{Labels, TIME_MAX, Time};
 use crate::logql::{Query, Question, duration};
+use crate::service::Service;
 
 const SECOND: Time = 1_000_000_000;
 /// The most lines of an answer.
 const LIMIT_MAX: usize = 1_000_000;
+/// The largest form, in bytes. An address can't be longer either.
+const FORM_BYTES_MAX: usize = 64 << 10;
+/// The most regular expressions in a request. Each may take 10 MiB when it is compiled.
+const REGEXES_MAX: usize = 32;
 const FORM: &str = "application/x-www-form-urlencoded";
 
 /// The parameters of a request, by name. They are in its address, or in a form that is its body.
 #[derive(Clone, Debug, Default)]
 pub struct Asked(Vec<(String, String)>);
 
-impl<S: Send + Sync> FromRequest<S> for Asked {
+impl FromRequest<Arc<Service>> for Asked {
     type Rejection = Refused;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Refused> {
+    async fn from_request(request: Request, service: &Arc<Service>) -> Result<Self, Refused> {
         let content_type = request.headers().get(header::CONTENT_TYPE);
         let is_form = content_type.is_some_and(|it| it.as_bytes().starts_with(FORM.as_bytes()));
         let address = Self::parse(request.uri().query().unwrap_or_default().as_bytes());
-        let body = Bytes::from_request(request, state).await;
-        let body = body.map_err(|error| Refused::new(error.status(), error.body_text()))?;
+        let mut share = service.room.share();
+        let body = body::read(request.into_body(), FORM_BYTES_MAX, &mut share).await?;
         if !is_form && !body.is_empty() {
             // Without its parameters, the request would ask for all lines.
             return Err(Refused::bad(format!("the body must be a form ({FORM})")));
         }
         let mut asked = Self::parse(&body);
         asked.0.extend(address.0);
+        if asked.regexes() > REGEXES_MAX {
+            let reason = format!("a request may have {REGEXES_MAX} regular expressions at most");
+            return Err(Refused::bad(reason));
+        }
         Ok(asked)
     }
 }
@@ -45,6 +55,12 @@ impl Asked {
     /// Parses a form, or the part of an address after the question mark.
     pub fn parse(form: &[u8]) -> Self {
         Self(form_urlencoded::parse(form).into_owned().collect())
+    }
+
+    /// Counts the operators of regular expressions in all queries. Those between quotes count, too.
+    fn regexes(&self) -> usize {
+        let count = |text: &str| ["=~", "!~", "|~"].map(|it| text.matches(it).count());
+        self.0.iter().flat_map(|(_, value)| count(value)).sum()
     }
 
     /// Returns a parameter that is not empty.

@@ -12,6 +12,8 @@ use crate::logql::{Aggregation, Function, Grouping, Metric, Operator};
 const MOMENTS_MAX: u64 = 11_000;
 /// The most numbers of all series together. More wouldn't fit into memory, nor into a graph.
 const NUMBERS_MAX: usize = 500_000;
+/// The memory of the labels of all series together.
+const LABEL_BYTES_MAX: usize = 256 << 20;
 
 /// The moments for which numbers are computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +38,11 @@ pub enum TooMuch {
         "there are more than {NUMBERS_MAX} numbers in all series: ask for a longer step, or for fewer series with `sum by (...)`"
     )]
     Numbers,
+    /// The labels of the series are too large.
+    #[error(
+        "the labels of all series have more than {LABEL_BYTES_MAX} bytes: ask for fewer series with `sum by (...)`"
+    )]
+    Labels,
 }
 
 impl Moments {
@@ -99,6 +106,7 @@ pub struct Counts<'a> {
     /// The steps that are left to do with the series.
     aggregations: &'a [Aggregation],
     series: HashMap<Labels, Changes>,
+    label_bytes: usize,
 }
 
 impl<'a> Counts<'a> {
@@ -118,6 +126,7 @@ impl<'a> Counts<'a> {
             grouping,
             aggregations,
             series: HashMap::new(),
+            label_bytes: 0,
         }
     }
 
@@ -150,8 +159,14 @@ impl<'a> Counts<'a> {
         if self.series.len() * moments.count > NUMBERS_MAX {
             return Err(TooMuch::Numbers);
         }
+        if self.label_bytes > LABEL_BYTES_MAX {
+            return Err(TooMuch::Labels);
+        }
         let changes = self.series.entry(self.grouping.of_line(line));
-        let changes = changes.or_insert_with(|| vec![(0, 0); moments.count + 1]);
+        let changes = changes.or_insert_with_key(|labels| {
+            self.label_bytes += labels.bytes();
+            vec![(0, 0); moments.count + 1]
+        });
         let bytes = line.record.text.len() as i64;
         // Each line begins to count at one moment, and ends at another.
         for (sign, after) in [(1, 0), (-1, range)] {
@@ -357,6 +372,16 @@ mod tests {
         let first: Vec<_> = alike.flat_map(|it| vec![it[0]; it.len()]).collect();
         assert_ne!(first, times);
         assert_eq!(count(&[&times]), count(&[&first]));
+    }
+
+    #[test]
+    fn the_labels_of_series_have_a_bounded_size() {
+        let metric = Metric::parse("rate({}[1m])").expect("it is right");
+        let mut counts = Counts::new(&metric, Moments::one(0));
+        let padding = "x".repeat(LABEL_BYTES_MAX / 100);
+        let line = |id: usize| Line::without_text(labels(&[(&id.to_string(), &padding)]).into());
+        let added = (0..102).try_for_each(|id| counts.add(&line(id)));
+        assert_eq!(added, Err(TooMuch::Labels));
     }
 
     #[test]

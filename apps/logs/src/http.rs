@@ -21,17 +21,18 @@ use crate::users::Users;
 
 const HOUR: u64 = 3_600 * 1_000_000_000;
 
-struct Client {
-    service: Arc<Service>,
-    router: Router,
+/// A replica, and the way to ask it.
+pub struct Client {
+    pub service: Arc<Service>,
+    pub router: Router,
 }
 
 impl Client {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self::with(None)
     }
 
-    fn with(users: Option<Users>) -> Self {
+    pub fn with(users: Option<Users>) -> Self {
         let keep = Keep {
             age: HOUR,
             bytes: 1 << 20,
@@ -49,7 +50,7 @@ impl Client {
         Self { service, router }
     }
 
-    async fn ask(&self, request: Request<Body>) -> (StatusCode, String) {
+    pub async fn ask(&self, request: Request<Body>) -> (StatusCode, String) {
         let answer = self.router.clone().oneshot(request).await;
         let (head, body) = answer.expect("it always answers").into_parts();
         let body = to_bytes(body, usize::MAX).await.expect("it is in memory");
@@ -57,7 +58,7 @@ impl Client {
         (head.status, body)
     }
 
-    async fn post(
+    pub async fn post(
         &self,
         path: &str,
         headers: &[(&str, &str)],
@@ -71,13 +72,13 @@ impl Client {
         self.ask(request.expect("it is right")).await
     }
 
-    async fn push(&self, body: &Value) -> (StatusCode, String) {
+    pub async fn push(&self, body: &Value) -> (StatusCode, String) {
         let headers = [("content-type", "application/json")];
         self.post("push", &headers, body.to_string().as_bytes())
             .await
     }
 
-    async fn get(&self, path: &str) -> Value {
+    pub async fn get(&self, path: &str) -> Value {
         let request = Request::get(format!("/loki/api/v1/{path}")).body(Body::empty());
         let (status, body) = self.ask(request.expect("it is right")).await;
         assert_eq!(status, StatusCode::OK, "{path}: {body}");
@@ -85,7 +86,7 @@ impl Client {
     }
 
     /// Returns the texts of all lines.
-    async fn texts(&self) -> Vec<String> {
+    pub async fn texts(&self) -> Vec<String> {
         let answer = self
             .get("query_range?query={}&direction=forward&start=0")
             .await;
@@ -101,7 +102,7 @@ fn texts(answer: &Value) -> Vec<String> {
 }
 
 /// The body of a push with one line of `{app="..."}`.
-fn line(app: &str, time: u64, text: &str) -> Value {
+pub fn line(app: &str, time: u64, text: &str) -> Value {
     json!({ "streams": [{ "stream": { "app": app }, "values": [[time.to_string(), text]] }] })
 }
 

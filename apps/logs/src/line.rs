@@ -110,6 +110,9 @@ impl Record {
     }
 }
 
+/// The lines of each stream, in the order of the request.
+pub type Streams = Vec<(Labels, Vec<Record>)>;
+
 /// Lines that a client sends together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
@@ -118,7 +121,7 @@ pub struct Batch {
     /// Whether a line is left out if an earlier batch had it, with the same time, labels, text and metadata.
     pub drops_repeated: bool,
     /// The lines of each stream, in order.
-    pub streams: Vec<(Labels, Vec<Record>)>,
+    pub streams: Streams,
 }
 
 /// A line as readers get it.
@@ -133,6 +136,11 @@ pub struct Line {
 }
 
 impl Line {
+    /// Returns its size in an answer, which may repeat the labels for each line.
+    pub fn bytes(&self) -> usize {
+        self.labels.bytes() + self.record.bytes()
+    }
+
     /// Returns a line of which only the stream is known.
     pub fn without_text(labels: Arc<Labels>) -> Self {
         Self {

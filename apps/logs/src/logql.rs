@@ -12,6 +12,9 @@ pub use rest::duration;
 
 use crate::line::{Labels, Line};
 
+/// The most aggregations around each other. Each goes through all numbers.
+const AGGREGATIONS_MAX: usize = 16;
+
 /// A query.
 #[derive(Clone, Debug)]
 pub struct Query {
@@ -77,6 +80,9 @@ pub enum QueryError {
     /// A regular expression is wrong.
     #[error("parse error: {0}")]
     Regex(String),
+    /// Too many aggregations are nested.
+    #[error("a query may have {AGGREGATIONS_MAX} aggregations at most")]
+    TooDeep,
     /// Loki knows this, and we don't.
     #[error("{0:?} is not built here; the README of logs lists what is")]
     NotBuilt(String),
@@ -117,17 +123,19 @@ impl Query {
     /// # Errors
     /// If it is written otherwise.
     pub fn labels(text: &str) -> Result<Labels, QueryError> {
-        let label = |(name, matcher)| match matcher {
-            Matcher {
-                is_negated: false,
-                pattern: Pattern::Text(value),
-            } => Ok((name, value)),
-            _ => Err(QueryError::Expected {
-                expected: "labels with =",
-                rest: text.to_owned(),
-            }),
-        };
-        Self::parse(text)?.matchers.into_iter().map(label).collect()
+        // This is no call of `parse`, which would compile regular expressions.
+        let (mut rest, mut labels) = (Rest::new(text), Vec::new());
+        rest.expect("{")?;
+        while !rest.skip("}") {
+            if !labels.is_empty() {
+                rest.expect(",")?;
+            }
+            let name = rest.name()?;
+            rest.expect("=")?;
+            labels.push((name, rest.string()?));
+        }
+        rest.end()?;
+        Ok(labels.into_iter().collect())
     }
 
     /// Returns whether it selects a stream.
@@ -364,6 +372,10 @@ mod tests {
                 r#"rate({app=\"mail\"}[5m]))" is not"#,
             ),
             (&"sum(".repeat(100_000), "a function"),
+            (
+                &format!("{}rate({{}}[5m]){}", "sum(".repeat(17), ")".repeat(17)),
+                "16 aggregations at most",
+            ),
         ] {
             let error = Question::parse(query).expect_err(query).to_string();
             assert!(error.contains(reason), "{query}: {error}");

@@ -3,7 +3,7 @@
 mod read;
 mod repeated;
 
-pub use read::Part;
+pub use read::{HasLeft, Part, SelectError};
 
 use std::collections::BTreeSet;
 use std::io;

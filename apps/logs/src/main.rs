@@ -3,10 +3,13 @@
 mod answer;
 mod asked;
 mod blocks;
+mod body;
 mod chunk;
 mod compute;
 mod files;
 mod follow;
+#[cfg(test)]
+mod hostile;
 #[cfg(test)]
 mod http;
 mod line;
@@ -19,10 +22,12 @@ mod push;
 mod query;
 mod refusal;
 mod relp;
+mod room;
 mod service;
 #[cfg(test)]
 mod simulated;
 mod status;
+mod store;
 #[cfg(test)]
 mod stored;
 mod streams;
@@ -39,20 +44,18 @@ use std::sync::Arc;
 
 use apps_group::{ReplaceOptions, ReplicaOptions, ThreeOptions};
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post};
 use clap::Parser;
 use tower_http::decompression::RequestDecompressionLayer;
 
 use crate::logs::Keep;
+use crate::port::Server;
 use crate::service::Service;
 use crate::users::Users;
 
 /// The port of Loki.
 const PORT: u16 = 3100;
-/// The largest request, in bytes.
-const BODY_BYTES_MAX: usize = 8 << 20;
 const HOUR: u64 = 3_600 * 1_000_000_000;
 
 /// Collects the lines of many machines, complete and in one order, for clients of Loki and rsyslog.
@@ -142,8 +145,12 @@ async fn serve(
     let listener = options.bind().await?;
     let service = Service::start(options, keep)?;
     apps_group::end_process_with(service.watch_status());
-    let http = port::share(listener, Arc::clone(&service), users.is_some())?;
-    Ok(axum::serve(http, router(service, users)).await?)
+    let server = Server {
+        is_relp_local: users.is_some(),
+        router: router(Arc::clone(&service), users),
+        service,
+    };
+    Ok(server.run(listener).await?)
 }
 
 fn router(service: Arc<Service>, users: Option<Users>) -> Router {
@@ -161,7 +168,6 @@ fn router(service: Arc<Service>, users: Option<Users>) -> Router {
     let mut router = Router::new()
         .nest("/loki/api/v1", api)
         .route("/metrics", get(status::metrics))
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         // `push` decompresses snappy itself.
         .layer(RequestDecompressionLayer::new().pass_through_unaccepted(true));
     if let Some(users) = users {

@@ -1,72 +1,80 @@
-//! One port for two protocols. The first byte tells them apart: RELP begins with a number, HTTP with a word.
+//! One port for two protocols. The first byte tells them apart: RELP begins with a number, HTTP with a word. So a web page can't reach
+//! RELP through a browser.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use apps_group::Port;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
+use axum::Router;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
 
 use crate::relp;
 use crate::service::Service;
 
-/// The connections that speak HTTP.
-pub struct Http {
-    connections: mpsc::Receiver<(TcpStream, SocketAddr)>,
-    address: SocketAddr,
+/// Time within which a message must arrive, and after which an idle connection of HTTP is closed. Clients in Go close theirs after 90
+/// seconds, so none of their requests meets a closing connection.
+pub const SILENCE_MAX: Duration = Duration::from_secs(120);
+/// The largest head of a request, in bytes. Anybody can send one, also without a login.
+const HEAD_BYTES_MAX: usize = 128 << 10;
+
+/// Answers all who connect.
+#[derive(Clone)]
+pub struct Server {
+    /// Takes the lines of RELP.
+    pub service: Arc<Service>,
+    /// Answers HTTP.
+    pub router: Router,
+    /// Whether RELP is left to senders on this machine, because it has no login.
+    pub is_relp_local: bool,
 }
 
-/// Answers those who speak RELP, and returns the others. RELP has no login, so it may be left to senders on this machine.
-///
-/// # Errors
-/// If the listener has no address, or can't be set up.
-pub fn share(
-    listener: TcpListener,
-    service: Arc<Service>,
-    is_relp_local: bool,
-) -> io::Result<Http> {
-    let address = listener.local_addr()?;
-    let mut port = Port::new(listener)?;
-    let (http, connections) = mpsc::channel(1);
-    tokio::spawn(async move {
+impl Server {
+    /// Accepts clients for as long as the process runs.
+    ///
+    /// # Errors
+    /// If the listener can't be set up.
+    pub async fn run(self, listener: TcpListener) -> io::Result<()> {
+        let mut port = Port::new(listener)?;
         loop {
             let (stream, from) = port.accept().await;
-            let (service, http) = (Arc::clone(&service), http.clone());
-            tokio::spawn(async move {
-                let mut first = [0];
-                if !matches!(stream.peek(&mut first).await, Ok(1)) {
-                    return;
-                }
-                let is_relp = first[0].is_ascii_digit();
-                if is_relp && is_relp_local && !from.ip().to_canonical().is_loopback() {
-                    eprintln!("{from} sends syslog, which has no login, so it must come from here");
-                } else if is_relp {
-                    if let Err(error) = relp::serve(service, stream).await {
-                        eprintln!("the connection of {from} ends: {error}");
-                    }
-                } else {
-                    // This fails only when the server ends.
-                    let _ = http.send((stream, from)).await;
-                }
-            });
+            // An answer stays in memory until its client has read it. This fails only if the client has gone.
+            #[cfg(target_os = "linux")]
+            let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE_MAX));
+            tokio::spawn(self.clone().answer(stream, from));
         }
-    });
-    Ok(Http {
-        connections,
-        address,
-    })
-}
-
-impl axum::serve::Listener for Http {
-    type Io = TcpStream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (TcpStream, SocketAddr) {
-        self.connections.recv().await.expect("the port stays open")
     }
 
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.address)
+    /// Answers one client until it goes, or is silent for too long.
+    pub async fn answer(
+        self,
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        from: SocketAddr,
+    ) {
+        // Reads that are larger than this buffer go past it.
+        let mut stream = BufReader::with_capacity(1, stream);
+        let Ok(Ok([first])) = timeout(SILENCE_MAX, stream.fill_buf()).await else {
+            return;
+        };
+        if !first.is_ascii_digit() {
+            let mut http = http1::Builder::new();
+            http.timer(TokioTimer::new())
+                .header_read_timeout(SILENCE_MAX)
+                .max_buf_size(HEAD_BYTES_MAX);
+            let router = TowerToHyperService::new(self.router);
+            let connection = http.serve_connection(TokioIo::new(stream), router);
+            // Clients that vanish are no failure of ours.
+            let _ = connection.with_upgrades().await;
+        } else if self.is_relp_local && !from.ip().to_canonical().is_loopback() {
+            eprintln!("{from} sends syslog, which has no login, so it must come from here");
+        } else if let Err(error) = relp::serve(&self.service, stream).await {
+            eprintln!("the connection of {from} ends: {error}");
+        }
     }
 }

@@ -3,89 +3,49 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
-use bytes::Bytes;
+use axum::http::{HeaderMap, StatusCode, header};
 use prost::Message;
 use serde::Deserialize;
 
-use crate::BODY_BYTES_MAX;
 use crate::answer::Refused;
-use crate::line::{Batch, Labels, Record, Time};
+use crate::body::{self, BODY_BYTES_MAX, decompress, header_value};
+use crate::line::{Labels, Record, Streams, Time};
 use crate::logql::Query;
-use crate::service::{Service, name};
+use crate::service::Service;
+use crate::store::store;
 
-/// Adds the lines of a request. The same request counts once, however often it is sent within an hour.
+/// Adds the lines of a request.
 pub async fn push(
     State(service): State<Arc<Service>>,
     headers: HeaderMap,
-    body: Bytes,
+    body: Body,
 ) -> Result<StatusCode, Refused> {
-    let mut batch = Batch {
-        name: None,
-        drops_repeated: true,
-        streams: streams(&headers, body)?,
-    };
-    let refusal = service.refuse(&mut batch);
-    if !batch.streams.is_empty() {
-        // The name is of what is stored: the client may send the other lines again when their time has come.
-        batch.name = Some(name_of(&batch.streams)?);
-        let pushed = service.push(vec![batch]).await;
-        pushed.map_err(Refused::unavailable)?;
+    let mut share = service.room.share();
+    let mut body = body::read(body, BODY_BYTES_MAX, &mut share).await?;
+    let is_json = header_value(&headers, header::CONTENT_TYPE)?.starts_with("application/json");
+    if is_snappy(&headers, is_json)? {
+        body = decompress(&body, &mut share)?;
     }
-    match refusal {
+    let parse = if is_json { from_json } else { from_protobuf };
+    match store(&service, body, share, parse).await? {
         // The client gives up the whole request, and its good lines are stored.
         Some(refusal) => Err(Refused::bad(refusal)),
         None => Ok(StatusCode::NO_CONTENT),
     }
 }
 
-/// The lines of each stream, in the order of the request.
-type Streams = Vec<(Labels, Vec<Record>)>;
-
-/// Names lines by their content. Collectors may send the same streams again in another order.
-fn name_of(streams: &Streams) -> Result<[u8; 16], Refused> {
-    let mut streams: Vec<_> = streams.iter().collect();
-    streams.sort_by_key(|(labels, _)| labels);
-    let content = postcard::to_stdvec(&streams).map_err(Refused::bad)?;
-    Ok(name(&content))
-}
-
-fn streams(headers: &HeaderMap, body: Bytes) -> Result<Streams, Refused> {
-    let is_json = value(headers, header::CONTENT_TYPE)?.starts_with("application/json");
-    let is_compressed = match value(headers, header::CONTENT_ENCODING)? {
+fn is_snappy(headers: &HeaderMap, is_json: bool) -> Result<bool, Refused> {
+    match header_value(headers, header::CONTENT_ENCODING)? {
         // Protobuf always is, although most clients don't say so.
-        "" | "identity" => !is_json,
-        "snappy" => true,
+        "" | "identity" => Ok(!is_json),
+        "snappy" => Ok(true),
         other => {
             let reason = format!("{other:?} is unknown: compress with snappy, gzip or deflate");
-            return Err(Refused::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
+            Err(Refused::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason))
         }
-    };
-    let body = match is_compressed {
-        true => decompress(&body)?.into(),
-        false => body,
-    };
-    match is_json {
-        true => from_json(&body),
-        false => from_protobuf(&body),
     }
-}
-
-/// Returns the value of a header, or nothing if it is missing.
-fn value(headers: &HeaderMap, name: HeaderName) -> Result<&str, Refused> {
-    let value = headers.get(name).map(HeaderValue::to_str);
-    value.unwrap_or(Ok("")).map_err(Refused::bad)
-}
-
-fn decompress(body: &[u8]) -> Result<Vec<u8>, Refused> {
-    let bytes = snap::raw::decompress_len(body).map_err(Refused::bad)?;
-    if bytes > BODY_BYTES_MAX {
-        let reason = format!("the request has {bytes} bytes; at most {BODY_BYTES_MAX} are allowed");
-        return Err(Refused::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
-    }
-    let mut decoder = snap::raw::Decoder::new();
-    decoder.decompress_vec(body).map_err(Refused::bad)
 }
 
 /// Returns the metadata of a line under names that a query can have, and that the stream doesn't have.
@@ -196,6 +156,7 @@ fn from_protobuf(body: &[u8]) -> Result<Streams, Refused> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::room::Room;
 
     #[test]
     fn both_formats_say_the_same() {
@@ -231,28 +192,6 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_streams_makes_no_difference() {
-        let streams = |apps: &[&str]| -> Streams {
-            let streams = apps.iter().map(|app| {
-                let labels = Labels::from_iter([("app".to_owned(), app[..1].to_owned())]);
-                let text = app.to_string();
-                (
-                    labels,
-                    vec![Record {
-                        text,
-                        ..Record::default()
-                    }],
-                )
-            });
-            streams.collect()
-        };
-        let name = |apps: &[&str]| name_of(&streams(apps)).expect("it can be written");
-        assert_eq!(name(&["a1", "b1", "a2"]), name(&["b1", "a1", "a2"]));
-        // The lines of a stream are in order.
-        assert_ne!(name(&["a1", "b1", "a2"]), name(&["a2", "b1", "a1"]));
-    }
-
-    #[test]
     fn garbage_is_refused() {
         for body in [
             "",
@@ -264,7 +203,10 @@ mod tests {
         assert!(from_protobuf(b"abc").is_err());
         // It says that it has 4 GB.
         for body in [&b"\xff\xff\xff\xff\x0f"[..], b"\x03abc"] {
-            assert!(decompress(body).is_err(), "{body:?}");
+            assert!(
+                decompress(body, &mut Room::new().share()).is_err(),
+                "{body:?}"
+            );
         }
     }
 }

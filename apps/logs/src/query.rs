@@ -1,4 +1,6 @@
 //! Loki's way to read lines, as Grafana asks for them.
+//!
+//! Queries are parsed on the threads of the readers, because a regular expression can take long to compile.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use crate::asked::Asked;
 use crate::compute::{Counts, Moments, Series};
 use crate::line::{Labels, Line, Time};
 use crate::logql::{Metric, Question};
-use crate::logs::{Logs, Part};
+use crate::logs::{HasLeft, Logs, Part, SelectError};
 use crate::service::Service;
 use crate::streams::{Encoding, Stream, streams};
 
@@ -48,83 +50,92 @@ pub async fn query_range(
     headers: HeaderMap,
     asked: Asked,
 ) -> Answer {
-    let (question, now) = (asked.question()?, service.time());
-    let times = asked.times(now)?;
-    let (is_backward, limit) = (asked.is_backward()?, asked.limit()?);
-    let encoding = Encoding::of(&headers);
-    let query = match question {
-        Question::Lines(query) => query,
+    let (now, encoding) = (service.time(), Encoding::of(&headers));
+    let look = move |logs: &Logs, has_left: HasLeft<'_>| match asked.question()? {
+        Question::Lines(query) => {
+            let (times, is_backward) = (asked.times(now)?, asked.is_backward()?);
+            let (selects, has) = (|it: &_| query.selects(it), |it: &_| query.has(it));
+            let lines = logs.select(times, is_backward, asked.limit()?, selects, has, has_left)?;
+            Ok(success(Streams {
+                encoding_flags: encoding.flags(),
+                result_type: "streams",
+                result: streams(&lines, encoding),
+                stats: json!({}),
+            }))
+        }
         Question::Numbers(metric) => {
-            let series = series_of(&service, metric, asked.moments(now)?).await?;
+            let series = series_of(logs, &metric, asked.moments(now)?, has_left)?;
             let one = |(labels, series): &(Labels, Series)| {
                 let numbers: Vec<_> = series.iter().map(written).collect();
                 json!({ "metric": labels, "values": numbers })
             };
             let result: Vec<_> = series.iter().map(one).collect();
-            return Ok(success(json!({ "resultType": "matrix", "result": result })));
+            Ok(success(json!({ "resultType": "matrix", "result": result })))
         }
     };
-    let select = move |logs: &Logs| {
-        let selects = |labels: &_| query.selects(labels);
-        let lines = logs.select(times, is_backward, limit, selects, |it| query.has(it));
-        let lines = lines.map_err(Refused::unavailable)?;
-        Ok(success(Streams {
-            encoding_flags: encoding.flags(),
-            result_type: "streams",
-            result: streams(&lines, encoding),
-            stats: json!({}),
-        }))
-    };
-    service.read(select).await
+    service.read(look).await
 }
 
 /// Returns numbers for one moment.
 pub async fn query(State(service): State<Arc<Service>>, asked: Asked) -> Answer {
     let time = asked.time(service.time())?;
     // Grafana asks this to test a connection.
-    let series = if asked.text()?.replace(' ', "") == "vector(1)+vector(1)" {
-        vec![(Labels::default(), vec![(time, 2.0)])]
-    } else {
+    if asked.text()?.replace(' ', "") == "vector(1)+vector(1)" {
+        return Ok(vector(&[(Labels::default(), vec![(time, 2.0)])]));
+    }
+    let look = move |logs: &Logs, has_left: HasLeft<'_>| {
         let Question::Numbers(metric) = asked.question()? else {
             let reason = "lines are read with query_range, not with query";
             return Err(Refused::bad(reason));
         };
-        series_of(&service, metric, Moments::one(time)).await?
+        let series = series_of(logs, &metric, Moments::one(time), has_left)?;
+        Ok(vector(&series))
     };
+    service.read(look).await
+}
+
+fn vector(series: &[(Labels, Series)]) -> Response {
     let one = |(labels, series): &(Labels, Series)| {
         let number = series.iter().map(written).next();
         json!({ "metric": labels, "value": number })
     };
     let result: Vec<_> = series.iter().map(one).collect();
-    Ok(success(json!({ "resultType": "vector", "result": result })))
+    success(json!({ "resultType": "vector", "result": result }))
 }
 
 /// Computes the series of a query.
-async fn series_of(
-    service: &Service,
-    metric: Metric,
+fn series_of(
+    logs: &Logs,
+    metric: &Metric,
     moments: Moments,
+    has_left: HasLeft<'_>,
 ) -> Result<Vec<(Labels, Series)>, Refused> {
-    let compute = move |logs: &Logs| {
-        let times = moments.lines(metric.range);
-        let mut counts = Counts::new(&metric, moments);
-        for part in logs.parts(times, false, |labels| metric.query.selects(labels)) {
-            count(&part, &metric, &mut counts)?;
+    let mut counts = Counts::new(metric, moments);
+    let selects = |labels: &_| !has_left() && metric.query.selects(labels);
+    for part in logs.parts(moments.lines(metric.range), false, selects) {
+        count(&part, metric, &mut counts, has_left)?;
+        if has_left() {
+            return Err(SelectError::Left.into());
         }
-        Ok(counts.finish())
-    };
-    service.read(compute).await
+    }
+    Ok(counts.finish())
 }
 
 /// Counts lines: by their streams and times, if that is enough.
-fn count(part: &Part<'_>, metric: &Metric, counts: &mut Counts<'_>) -> Result<(), Refused> {
+fn count(
+    part: &Part<'_>,
+    metric: &Metric,
+    counts: &mut Counts<'_>,
+    has_left: HasLeft<'_>,
+) -> Result<(), Refused> {
+    let has = |line: &Line| !has_left() && metric.query.has(line);
     if !metric.needs_texts() {
         let needs = |name: &str| metric.query.needs(name) || counts.needs(name);
         let streams = part.read_times(needs, |one, other| counts.are_alike(one, other));
         if let Some(streams) = streams.map_err(Refused::unavailable)? {
             for (labels, times) in streams {
                 let line = Line::without_text(labels);
-                if metric.query.has(&line) {
+                if has(&line) {
                     counts.add_all(&line, &times).map_err(Refused::bad)?;
                 }
             }
@@ -132,7 +143,7 @@ fn count(part: &Part<'_>, metric: &Metric, counts: &mut Counts<'_>) -> Result<()
         }
     }
     let lines = part.read().map_err(Refused::unavailable)?;
-    let mut lines = lines.iter().filter(|line| metric.query.has(line));
+    let mut lines = lines.iter().filter(|line| has(line));
     lines
         .try_for_each(|line| counts.add(line))
         .map_err(Refused::bad)
@@ -145,13 +156,15 @@ fn written((time, number): &(Time, f64)) -> (f64, String) {
 
 async fn from_labels(
     service: &Service,
-    asked: &Asked,
-    list: impl Fn(Vec<&Labels>) -> Value,
+    asked: Asked,
+    list: impl Fn(Vec<&Labels>) -> Value + Send + 'static,
 ) -> Answer {
-    let is_asked = asked.streams()?;
-    let logs = service.logs().await.map_err(Refused::unavailable)?;
-    let labels = logs.labels().filter(|labels| is_asked(labels));
-    Ok(success(list(labels.collect())))
+    let look = move |logs: &Logs, has_left: HasLeft<'_>| {
+        let is_asked = asked.streams()?;
+        let labels = logs.labels().filter(|it| !has_left() && is_asked(it));
+        Ok(success(list(labels.collect())))
+    };
+    service.read(look).await
 }
 
 /// Returns the names of all labels.
@@ -160,7 +173,7 @@ pub async fn labels(State(service): State<Arc<Service>>, asked: Asked) -> Answer
         let names = all.iter().flat_map(|labels| labels.iter());
         json!(names.map(|(name, _)| name).collect::<BTreeSet<_>>())
     };
-    from_labels(&service, &asked, names).await
+    from_labels(&service, asked, names).await
 }
 
 /// Returns the values of a label.
@@ -169,16 +182,16 @@ pub async fn values(
     Path(name): Path<String>,
     asked: Asked,
 ) -> Answer {
-    let values = |all: Vec<&Labels>| {
+    let values = move |all: Vec<&Labels>| {
         let values = all.iter().filter_map(|labels| labels.get(&name));
         json!(values.collect::<BTreeSet<_>>())
     };
-    from_labels(&service, &asked, values).await
+    from_labels(&service, asked, values).await
 }
 
 /// Returns the labels of each stream.
 pub async fn series(State(service): State<Arc<Service>>, asked: Asked) -> Answer {
-    from_labels(&service, &asked, |all| json!(all)).await
+    from_labels(&service, asked, |all| json!(all)).await
 }
 
 /// Returns how much there is.

@@ -1,14 +1,19 @@
 //! RELP, by which rsyslog sends lines: each is acknowledged, and sent again if the connection breaks before.
 
 use std::io;
-use std::sync::Arc;
 
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
+use tokio::io::{
+    AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
+};
+use tokio::time::timeout;
 
+use crate::port::SILENCE_MAX;
+use crate::room::Share;
 use crate::service::Service;
 use crate::syslog;
 
+/// The size of the buffer of each connection. It holds all messages that rsyslog has under way, unless they are long.
+const BUFFER_BYTES: usize = 128 << 10;
 /// The longest message, in bytes. Of its text, less is kept.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 /// The most messages that are added at once.
@@ -22,49 +27,29 @@ struct Frame {
     data: Vec<u8>,
 }
 
-/// Answers one sender until it goes.
+/// Answers one sender until it goes. It may be silent between its messages.
 ///
 /// # Errors
-/// If the connection breaks, or what comes is not RELP.
-pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
-    let (input, mut output) = stream.into_split();
-    let mut input = BufReader::with_capacity(1 << 20, input);
-    while let Some(first) = read(&mut input).await? {
-        let mut bytes = first.data.len();
-        let mut frames = vec![first];
-        // Messages that have come together are added together.
-        while !input.buffer().is_empty()
-            && frames.len() < TOGETHER_MAX
-            && bytes < TOGETHER_BYTES_MAX
-        {
-            let next = read(&mut input).await?;
-            bytes += next.as_ref().map_or(0, |frame| frame.data.len());
-            frames.extend(next);
-        }
+/// If the connection breaks, what comes is not RELP, or a message finds no room or doesn't arrive in time.
+pub async fn serve(
+    service: &Service,
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+) -> io::Result<()> {
+    let mut stream = BufReader::with_capacity(BUFFER_BYTES, stream);
+    while !stream.fill_buf().await?.is_empty() {
+        let mut share = service.room.share();
+        let frames = timeout(SILENCE_MAX, read_together(&mut stream, &mut share)).await??;
         let lines = frames.iter().filter(|frame| frame.command == "syslog");
         let batches: Vec<_> = lines
             .map(|frame| syslog::batch(&frame.data, service.time()))
             .collect();
         if !batches.is_empty() {
             // Without an acknowledgement, the sender connects again and repeats them.
-            service.push(batches).await.map_err(io::Error::other)?;
+            let pushed = service.push(service.command(batches)).await;
+            pushed.map_err(io::Error::other)?;
         }
-        let mut answers = String::new();
-        for Frame {
-            number, command, ..
-        } in &frames
-        {
-            answers += &match command.as_str() {
-                "open" => answer(
-                    number,
-                    "200 OK\nrelp_version=0\nrelp_software=little-raft\ncommands=syslog\n",
-                ),
-                "syslog" => answer(number, "200 OK"),
-                "close" => format!("{number} rsp 0\n0 serverclose 0\n"),
-                _ => answer(number, "500 unknown command"),
-            };
-        }
-        output.write_all(answers.as_bytes()).await?;
+        let answers: String = frames.iter().map(answer_to).collect();
+        stream.write_all(answers.as_bytes()).await?;
         if frames.iter().any(|frame| frame.command == "close") {
             return Ok(());
         }
@@ -72,12 +57,42 @@ pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
     Ok(())
 }
 
+/// Reads the next message, and those that have come together with it. They are added together.
+async fn read_together(
+    input: &mut BufReader<impl AsyncRead + Unpin>,
+    share: &mut Share,
+) -> io::Result<Vec<Frame>> {
+    let (mut frames, mut bytes) = (Vec::new(), 0);
+    while !input.buffer().is_empty() && frames.len() < TOGETHER_MAX && bytes < TOGETHER_BYTES_MAX {
+        let next = read(input, share).await?;
+        bytes += next.as_ref().map_or(0, |frame| frame.data.len());
+        frames.extend(next);
+    }
+    Ok(frames)
+}
+
+fn answer_to(frame: &Frame) -> String {
+    let number = &frame.number;
+    match frame.command.as_str() {
+        "open" => answer(
+            number,
+            "200 OK\nrelp_version=0\nrelp_software=little-raft\ncommands=syslog\n",
+        ),
+        "syslog" => answer(number, "200 OK"),
+        "close" => format!("{number} rsp 0\n0 serverclose 0\n"),
+        _ => answer(number, "500 unknown command"),
+    }
+}
+
 fn answer(number: &str, text: &str) -> String {
     format!("{number} rsp {} {text}\n", text.len())
 }
 
 /// Reads a message: its number, a command, the length of the data, the data, and the end of the line.
-async fn read(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Frame>> {
+async fn read(
+    input: &mut (impl AsyncBufRead + Unpin),
+    share: &mut Share,
+) -> io::Result<Option<Frame>> {
     let Some((number, _)) = word(input).await? else {
         return Ok(None);
     };
@@ -90,9 +105,9 @@ async fn read(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Fram
         .filter(|length| *length <= FRAME_BYTES_MAX);
     let length =
         length.ok_or_else(|| io::Error::other("this is not RELP, or a message is too long"))?;
-    let mut data = vec![0; length];
+    let mut data = Vec::new();
     if end == b' ' {
-        input.read_exact(&mut data).await?;
+        data = read_data(input, length, share).await?;
         input.read_u8().await?;
     }
     Ok(Some(Frame {
@@ -100,6 +115,26 @@ async fn read(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Fram
         command,
         data,
     }))
+}
+
+/// Reads the data of a message. It takes room as it arrives, and not when it is announced.
+async fn read_data(
+    input: &mut (impl AsyncBufRead + Unpin),
+    length: usize,
+    share: &mut Share,
+) -> io::Result<Vec<u8>> {
+    let mut data = Vec::new();
+    while data.len() < length {
+        let buffer = input.fill_buf().await?;
+        let count = buffer.len().min(length - data.len());
+        if count == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        share.grow(count).map_err(io::Error::other)?;
+        data.extend_from_slice(&buffer[..count]);
+        input.consume(count);
+    }
+    Ok(data)
 }
 
 /// Reads up to a space or the end of a line. Returns which.

@@ -8,26 +8,34 @@ use little_raft::error::{ProposeError, ReadError};
 use little_raft::status::StatusWatch;
 use little_raft::{Replica, Status};
 use sha2::{Digest, Sha256};
-use tokio::sync::{Semaphore, broadcast};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
 use tokio::task::spawn_blocking;
 
 use crate::answer::Refused;
+use crate::body::BODY_BYTES_MAX;
 use crate::files::{FORMAT, Files};
 use crate::line::{Batch, Line, Time};
-use crate::logs::{Keep, Logs};
+use crate::logs::{HasLeft, Keep, Logs};
 use crate::machine::{Machine, Push};
 use crate::refusal::Refusal;
+use crate::room::Room;
 
 /// The number of requests that read lines at a time. Each may have a chunk in memory.
 const READERS_MAX: usize = 4;
+/// The number of small requests that are decoded at a time.
+const DECODERS_MAX: usize = 16;
 
 /// What all connections share.
 pub struct Service {
     replica: Replica<Machine>,
     /// Tells of new lines.
     pub news: broadcast::Sender<Arc<[Line]>>,
+    /// The memory for messages that are under way.
+    pub room: Room,
     keep: Keep,
     readers: Arc<Semaphore>,
+    /// A permit for each byte that may be decoded at a time.
+    decoders: Arc<Semaphore>,
 }
 
 impl Service {
@@ -56,8 +64,10 @@ impl Service {
         Ok(Arc::new(Self {
             replica,
             news,
+            room: Room::new(),
             keep,
             readers: Arc::new(Semaphore::new(READERS_MAX)),
+            decoders: Arc::new(Semaphore::new(BODY_BYTES_MAX)),
         }))
     }
 
@@ -81,16 +91,33 @@ impl Service {
         Refusal::of(batch, self.time(), self.keep.age)
     }
 
-    /// Adds batches in their order. Ends when they can't be lost any more.
+    /// Decodes a body of this size on a thread of its own. Large ones take turns, since a body can grow a hundredfold meanwhile.
     ///
     /// # Errors
-    /// If the outcome is not known. The same batches can then be sent again.
-    pub async fn push(&self, batches: Vec<Batch>) -> Result<u64, ProposeError> {
-        let push = Push {
-            batches,
-            keep: self.keep,
-        };
-        let proposed = self.replica.propose_once(push.to_bytes(), PATIENCE);
+    /// Those of `decode`.
+    pub async fn decode<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        decode: impl FnOnce() -> Result<T, Refused> + Send + 'static,
+    ) -> Result<T, Refused> {
+        let permits = bytes.clamp(BODY_BYTES_MAX / DECODERS_MAX, BODY_BYTES_MAX);
+        let turn = Arc::clone(&self.decoders).acquire_many_owned(permits as u32);
+        let turn = turn.await.map_err(Refused::unavailable)?;
+        on_thread(turn, |_| decode()).await
+    }
+
+    /// Returns the command that adds batches in their order.
+    pub fn command(&self, batches: Vec<Batch>) -> Vec<u8> {
+        let keep = self.keep;
+        Push { batches, keep }.to_bytes()
+    }
+
+    /// Proposes a [`command`](Self::command). Ends when its lines can't be lost any more.
+    ///
+    /// # Errors
+    /// If the outcome is not known. The same command can then be sent again.
+    pub async fn push(&self, command: Vec<u8>) -> Result<u64, ProposeError> {
+        let proposed = self.replica.propose_once(command, PATIENCE);
         Ok(proposed.await?.response)
     }
 
@@ -111,24 +138,35 @@ impl Service {
         self.replica.read(|machine| machine.logs.clone()).await
     }
 
-    /// Looks at all lines on a thread of its own, because there may be millions in files. Ends when `look` does.
+    /// Looks at all lines on a thread of its own, because there may be millions in files. `look` should end when its caller has left.
     ///
     /// # Errors
     /// If the group doesn't answer, and those of `look`.
     pub async fn read<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Logs) -> Result<T, Refused> + Send + 'static,
+        look: impl FnOnce(&Logs, HasLeft<'_>) -> Result<T, Refused> + Send + 'static,
     ) -> Result<T, Refused> {
         let turn = Arc::clone(&self.readers).acquire_owned().await;
         let turn = turn.map_err(Refused::unavailable)?;
+        // A reader that waits has no lines yet. They would keep old files and old memory.
         let logs = self.logs().await.map_err(Refused::unavailable)?;
-        let looked = spawn_blocking(move || {
-            // It lasts as long as this does, although the client may have gone.
-            let _turn = turn;
-            look(&logs)
-        });
-        looked.await.map_err(Refused::unavailable)?
+        on_thread(turn, move |has_left| look(&logs, has_left)).await
     }
+}
+
+/// Works on a thread of its own. The turn lasts as long as the work does, although the caller may have left.
+async fn on_thread<T: Send + 'static>(
+    turn: OwnedSemaphorePermit,
+    work: impl FnOnce(HasLeft<'_>) -> Result<T, Refused> + Send + 'static,
+) -> Result<T, Refused> {
+    let (answer, answered) = oneshot::channel();
+    spawn_blocking(move || {
+        let _turn = turn;
+        let result = work(&|| answer.is_closed());
+        // This fails only if the caller has left.
+        let _ = answer.send(result);
+    });
+    answered.await.map_err(Refused::unavailable)?
 }
 
 /// Names a content.

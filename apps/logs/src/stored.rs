@@ -9,7 +9,7 @@ use little_raft_sim::SimDisk;
 
 use crate::files::Files;
 use crate::line::{Batch, Labels, Record, Time};
-use crate::logs::Keep;
+use crate::logs::{Keep, SelectError};
 use crate::machine::{Machine, Push, SAVE_EVERY};
 
 fn open(disk: &SimDisk) -> Machine {
@@ -56,11 +56,11 @@ fn commit(machine: &mut Machine, index: u64) {
 }
 
 /// Returns the lines of one stream.
-fn mail(machine: &Machine) -> std::io::Result<Vec<String>> {
+fn mail(machine: &Machine) -> Result<Vec<String>, SelectError> {
     let is_mail = |labels: &Labels| labels.get("app") == Some("mail");
     let lines = machine
         .logs
-        .select(0..Time::MAX, false, 100, is_mail, |_| true)?;
+        .select(0..Time::MAX, false, 100, is_mail, |_| true, &|| false)?;
     let text = |record: &Record| format!("{} {}", record.text, record.metadata);
     Ok(lines.iter().map(|line| text(&line.record)).collect())
 }
@@ -102,7 +102,7 @@ fn a_replica_goes_on_with_its_files() {
     push(&mut machine, 3, 0);
     commit(&mut machine, 3);
     assert_eq!((mail(&machine).unwrap().len(), chunks(&disk).len()), (2, 3));
-    let read = reader.select(0..Time::MAX, false, 100, |_| true, |_| true);
+    let read = reader.select(0..Time::MAX, false, 100, |_| true, |_| true, &|| false);
     assert_eq!(read.expect("the files are there").len(), 8);
     drop(reader);
     assert_eq!(chunks(&disk).len(), 1);

@@ -2,18 +2,23 @@
 
 use std::sync::Arc;
 
+use apps_group::PATIENCE;
 use axum::extract::State;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use serde_json::json;
+use tokio::time::timeout;
 
 use crate::answer::Refused;
 use crate::asked::Asked;
 use crate::line::{Line, TIME_MAX};
-use crate::logs::Logs;
+use crate::logs::{HasLeft, Logs};
 use crate::service::Service;
 use crate::streams::{Encoding, streams};
+
+/// The largest message of a client, in bytes. A client has nothing to say.
+const MESSAGE_BYTES_MAX: usize = 1 << 10;
 
 /// Sends the last lines, and then each new one.
 pub async fn tail(
@@ -22,18 +27,19 @@ pub async fn tail(
     socket: WebSocketUpgrade,
     asked: Asked,
 ) -> Result<Response, Refused> {
-    let (query, times) = (asked.query()?, asked.times(service.time())?);
+    let times = asked.times(service.time())?.start..TIME_MAX;
     let (limit, encoding) = (asked.limit()?, Encoding::of(&headers));
     let mut news = service.news.subscribe();
-    let wanted = query.clone();
-    let select = move |logs: &Logs| {
-        let selects = |labels: &_| wanted.selects(labels);
-        let times = times.start..TIME_MAX;
-        let lines = logs.select(times, true, limit, selects, |line| wanted.has(line));
-        Ok((lines.map_err(Refused::unavailable)?, logs.last_line()))
+    let select = move |logs: &Logs, has_left: HasLeft<'_>| {
+        let query = asked.query()?;
+        let (selects, has) = (|it: &_| query.selects(it), |it: &_| query.has(it));
+        let lines = logs.select(times, true, limit, selects, has, has_left)?;
+        Ok((query, lines, logs.last_line()))
     };
-    let (mut lines, mut seen) = service.read(select).await?;
+    let (query, mut lines, mut seen) = service.read(select).await?;
     lines.reverse();
+    let socket = socket.max_frame_size(MESSAGE_BYTES_MAX);
+    let socket = socket.max_message_size(MESSAGE_BYTES_MAX);
     Ok(socket.on_upgrade(async move |mut socket| {
         loop {
             if !lines.is_empty() && send(&mut socket, &lines, encoding).await.is_err() {
@@ -67,5 +73,7 @@ async fn send(
 ) -> Result<(), axum::Error> {
     let (streams, flags) = (streams(lines, encoding), encoding.flags());
     let message = json!({ "encodingFlags": flags, "streams": streams });
-    socket.send(Message::Text(message.to_string().into())).await
+    let sent = socket.send(Message::Text(message.to_string().into()));
+    // All new lines stay in memory while a client doesn't read.
+    timeout(PATIENCE, sent).await.map_err(axum::Error::new)?
 }

@@ -30,7 +30,7 @@ fn batch(name: Option<u8>, app: &str, lines: &[(Time, &str)]) -> Batch {
 
 fn read(logs: &Logs, times: Range<Time>, is_backward: bool, limit: usize) -> Vec<String> {
     let is_mail = |labels: &Labels| labels.get("app") != Some("web");
-    let lines = logs.select(times, is_backward, limit, is_mail, |_| true);
+    let lines = logs.select(times, is_backward, limit, is_mail, |_| true, &|| false);
     let lines = lines.expect("they are in memory");
     lines.iter().map(|line| line.record.text.clone()).collect()
 }

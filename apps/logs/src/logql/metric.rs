@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::rest::Rest;
-use super::{Query, QueryError};
+use super::{AGGREGATIONS_MAX, Query, QueryError};
 use crate::line::{Labels, Line, Time};
 
 /// A query for numbers.
@@ -163,6 +163,9 @@ impl Metric {
             operators.push((operator, Grouping::take(&mut rest)?));
             rest.expect("(")?;
         };
+        if operators.len() > AGGREGATIONS_MAX {
+            return Err(QueryError::TooDeep);
+        }
         rest.expect("(")?;
         let query = Query::take(&mut rest)?;
         let range = rest.range()?;

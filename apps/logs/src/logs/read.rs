@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::thread;
 
 use imbl::OrdMap;
+use thiserror::Error;
 
 use super::Logs;
 use crate::chunk::Chunk;
@@ -16,6 +17,25 @@ use crate::parquet::Times;
 
 /// The most parts that are read at a time for one reader.
 const AT_ONCE_MAX: usize = 4;
+/// The memory of the lines of one answer, with their labels.
+const ANSWER_BYTES_MAX: usize = 512 << 20;
+
+/// Returns whether the client that has asked is gone.
+pub type HasLeft<'a> = &'a (dyn Fn() -> bool + Sync);
+
+/// Why no lines are returned.
+#[derive(Debug, Error)]
+pub enum SelectError {
+    /// A file can't be read.
+    #[error(transparent)]
+    File(#[from] io::Error),
+    /// The lines don't fit into one answer.
+    #[error("the lines have more than {ANSWER_BYTES_MAX} bytes: ask with a smaller limit")]
+    TooLarge,
+    /// Nobody waits for the answer.
+    #[error("the client has left")]
+    Left,
+}
 
 /// Reads parts at the same time, and returns the lines that are wanted.
 fn read_all(parts: &[Part<'_>], wants: &(impl Fn(&Line) -> bool + Sync)) -> io::Result<Vec<Line>> {
@@ -78,7 +98,7 @@ impl Logs {
     /// the last ones, and in the other order.
     ///
     /// # Errors
-    /// If a file can't be read.
+    /// If a file can't be read, the lines are too large, or the client has left.
     pub fn select(
         &self,
         times: Range<Time>,
@@ -86,8 +106,10 @@ impl Logs {
         limit: usize,
         wants_stream: impl Fn(&Labels) -> bool,
         wants: impl Fn(&Line) -> bool + Sync,
-    ) -> io::Result<Vec<Line>> {
-        let parts = self.parts(times, is_backward, wants_stream);
+        has_left: HasLeft<'_>,
+    ) -> Result<Vec<Line>, SelectError> {
+        let parts = self.parts(times, is_backward, |it| !has_left() && wants_stream(it));
+        let wants = |line: &Line| !has_left() && wants(line);
         let (mut found, mut rest, mut at_once) = (Vec::<Line>::new(), &parts[..], 1);
         while let Some(part) = rest.first() {
             let last = found.last().filter(|_| found.len() >= limit);
@@ -95,7 +117,7 @@ impl Logs {
                 true => part.last < last.record.time,
                 false => part.first > last.record.time,
             });
-            if is_complete || limit == 0 {
+            if is_complete || limit == 0 || has_left() {
                 break;
             }
             let (next, later) = rest.split_at(at_once.min(rest.len()));
@@ -105,10 +127,16 @@ impl Logs {
                 found.reverse();
             }
             found.truncate(limit);
+            if found.iter().map(Line::bytes).sum::<usize>() > ANSWER_BYTES_MAX {
+                return Err(SelectError::TooLarge);
+            }
             // Most readers want the newest lines, and these are in the first part. Others wait for the disk.
             (rest, at_once) = (later, AT_ONCE_MAX.min(2 * at_once));
         }
-        Ok(found)
+        match has_left() {
+            true => Err(SelectError::Left),
+            false => Ok(found),
+        }
     }
 
     /// Returns the labels of all streams that have lines.

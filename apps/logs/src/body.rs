@@ -1,0 +1,61 @@
+//! The bodies of requests, within limits of size, memory and time.
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use futures_util::StreamExt;
+use tokio::time::timeout;
+
+use crate::answer::Refused;
+use crate::port::SILENCE_MAX;
+use crate::room::Share;
+
+/// The largest request with lines, in bytes after it is decompressed.
+pub const BODY_BYTES_MAX: usize = 8 << 20;
+
+/// Reads a whole body. With gzip or deflate, the decompressed bytes count.
+///
+/// # Errors
+/// If it is too large, finds no room, doesn't arrive in time, or can't be decompressed.
+pub async fn read(body: Body, bytes_max: usize, share: &mut Share) -> Result<Vec<u8>, Refused> {
+    let read = async {
+        let (mut parts, mut bytes) = (body.into_data_stream(), Vec::new());
+        while let Some(part) = parts.next().await {
+            let part = part.map_err(Refused::bad)?;
+            if bytes.len() + part.len() > bytes_max {
+                return Err(too_large(bytes_max));
+            }
+            share.grow(part.len()).map_err(Refused::unavailable)?;
+            bytes.extend_from_slice(&part);
+        }
+        Ok(bytes)
+    };
+    let late = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "the request came too slowly");
+    timeout(SILENCE_MAX, read).await.map_err(late)?
+}
+
+/// Decompresses a body that is compressed with snappy.
+///
+/// # Errors
+/// If it is too large, finds no room, or is something else.
+pub fn decompress(body: &[u8], share: &mut Share) -> Result<Vec<u8>, Refused> {
+    let bytes = snap::raw::decompress_len(body).map_err(Refused::bad)?;
+    if bytes > BODY_BYTES_MAX {
+        return Err(too_large(BODY_BYTES_MAX));
+    }
+    share.grow(bytes).map_err(Refused::unavailable)?;
+    let mut decoder = snap::raw::Decoder::new();
+    decoder.decompress_vec(body).map_err(Refused::bad)
+}
+
+/// Returns the value of a header, or nothing if it is missing.
+///
+/// # Errors
+/// If it is no text.
+pub fn header_value(headers: &HeaderMap, name: HeaderName) -> Result<&str, Refused> {
+    let value = headers.get(name).map(HeaderValue::to_str);
+    value.unwrap_or(Ok("")).map_err(Refused::bad)
+}
+
+fn too_large(bytes_max: usize) -> Refused {
+    Refused::too_large(format!("the request may have {bytes_max} bytes at most"))
+}

@@ -1,0 +1,231 @@
+//! Clients that send too much, too little, or something else. The others go on.
+
+use std::io::Write;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use tokio::sync::oneshot;
+use tokio::time::{pause, sleep, timeout};
+
+use crate::body::BODY_BYTES_MAX;
+use crate::http::{Client, line};
+use crate::line::{Batch, Labels, Record, Time};
+use crate::logs::{HasLeft, Keep, Logs, SelectError};
+use crate::port::Server;
+use crate::room::ROOM_BYTES;
+use crate::users::Users;
+
+/// Only a paused clock waits for so long.
+const HOUR: Duration = Duration::from_secs(3_600);
+const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
+const JSON: (&str, &str) = ("content-type", "application/json");
+const PUSH: &str = "POST /loki/api/v1/push HTTP/1.1\r\nHost: localhost\r\n";
+const TAIL: &str = "GET /loki/api/v1/tail?query=%7B%7D HTTP/1.1\r\nHost: localhost\r\n\
+    Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+    Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
+
+/// Opens a connection in memory, and sends something.
+async fn connect(client: &Client, sent: &str) -> DuplexStream {
+    let server = Server {
+        service: Arc::clone(&client.service),
+        router: client.router.clone(),
+        is_relp_local: false,
+    };
+    let (mut ours, theirs) = duplex(4_096);
+    tokio::spawn(server.answer(theirs, ([127, 0, 0, 1], 1).into()));
+    // The server may hang up before the end.
+    let _ = ours.write_all(sent.as_bytes()).await;
+    ours
+}
+
+/// Returns all that comes until the server hangs up.
+async fn rest(mut connection: DuplexStream) -> String {
+    let mut bytes = Vec::new();
+    connection.read_to_end(&mut bytes).await.unwrap();
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Sends one message by RELP, and returns whether it is acknowledged.
+async fn relp(client: &Client, text: &str) -> bool {
+    let sent = format!("1 syslog {} {text}\n2 close 0\n", text.len());
+    let answer = rest(connect(client, &sent).await).await;
+    answer.contains("200 OK")
+}
+
+/// Begins to follow new lines.
+async fn follow(client: &Client) -> DuplexStream {
+    let (mut connection, mut head) = (connect(client, TAIL).await, Vec::new());
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(connection.read_u8().await.unwrap());
+    }
+    assert!(head.starts_with(b"HTTP/1.1 101"));
+    connection
+}
+
+/// Returns lines of this stream, in several chunks.
+fn logs(labels: &Labels, lines: Time) -> Logs {
+    let keep = Keep {
+        age: Time::MAX,
+        bytes: 16 << 20,
+    };
+    let mut logs = Logs::default();
+    for time in 0..lines {
+        let line = Record {
+            time,
+            ..Record::default()
+        };
+        let batch = Batch {
+            streams: vec![(labels.clone(), vec![line])],
+            ..Batch::default()
+        };
+        logs.push(0, batch, keep);
+    }
+    logs
+}
+
+#[tokio::test]
+async fn a_web_page_sends_no_syslog() {
+    let client = Client::new();
+    let frame = "1 syslog 5 hello\n";
+    let head = "POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close";
+    let post = format!("{head}\r\nContent-Length: {}\r\n\r\n{frame}", frame.len());
+    let answer = rest(connect(&client, &post).await).await;
+    assert!(answer.starts_with("HTTP/1.1 404"), "{answer}");
+    assert_eq!(client.texts().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn equal_messages_of_syslog_are_all_kept() {
+    let client = Client::new();
+    let time = chrono::DateTime::from_timestamp_nanos(client.service.time() as i64);
+    let message = format!("<13>1 {} one mail - - - sent", time.to_rfc3339());
+    assert!(relp(&client, &message).await && relp(&client, &message).await);
+    assert_eq!(client.texts().await, ["sent", "sent"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_clients_are_disconnected() {
+    let client = Client::new();
+    let half_a_body = format!("{PUSH}Content-Length: 100\r\n\r\nhalf");
+    let idle = "GET /ready HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    for sent in ["", PUSH, &half_a_body, idle, "1 syslog 100 half"] {
+        let ended = timeout(HOUR, rest(connect(&client, sent).await)).await;
+        assert!(ended.is_ok(), "{sent:?}");
+    }
+    // rsyslog keeps its connection while it has nothing to send.
+    let idle = connect(&client, "1 open 0\n").await;
+    assert!(timeout(HOUR, rest(idle)).await.is_err());
+}
+
+#[tokio::test]
+async fn unfinished_messages_share_a_bounded_memory() {
+    let client = Client::new();
+    let (now, large) = (client.service.time(), "x".repeat(200_000));
+    // The room that is left has space for one large message, as a body and as a command.
+    let mut others = client.service.room.share();
+    others.grow(ROOM_BYTES - 400_000).unwrap();
+    let half = "x".repeat(500_000);
+    for head in [
+        &format!("{PUSH}Content-Length: 1000000\r\n\r\n"),
+        "1 syslog 1000000 ",
+    ] {
+        let mut unfinished = connect(&client, &format!("{head}{half}")).await;
+        assert_eq!(client.push(&line("mail", now, &large)).await.0, 503);
+        assert!(!relp(&client, &large).await);
+        assert_eq!(client.push(&line("mail", now, "small")).await.0, 204);
+        assert!(relp(&client, "small").await);
+        unfinished.shutdown().await.unwrap();
+        rest(unfinished).await;
+        assert_eq!(client.push(&line("mail", now, &large)).await.0, 204);
+    }
+}
+
+#[tokio::test]
+async fn the_decompressed_size_counts_and_the_login_comes_first() {
+    let mut bomb = GzEncoder::new(Vec::new(), Compression::fast());
+    bomb.write_all(&vec![b' '; BODY_BYTES_MAX + 1]).unwrap();
+    let bomb = bomb.finish().unwrap();
+    let client = Client::with(Some(Users::parse("ann:secret").unwrap()));
+    for (login, status) in [("Bearer guessed", 401), ("Bearer secret", 413)] {
+        let headers = [JSON, ("content-encoding", "gzip"), ("authorization", login)];
+        assert_eq!(client.post("push", &headers, &bomb).await.0, status);
+    }
+}
+
+#[tokio::test]
+async fn a_query_has_a_bounded_size() {
+    let client = Client::new();
+    for (form, status) in [
+        (format!("query={{}}{}", "|~`a`".repeat(32)), 200),
+        (format!("query={{}}{}", "|~`a`".repeat(33)), 400),
+        ("match[]={a=~`a`}&".repeat(33), 400),
+        (format!("query={{}}{}", "!=`a`".repeat(20_000)), 413),
+    ] {
+        let answer = client.post("series", &[FORM], form.as_bytes()).await;
+        assert_eq!(answer.0, status, "{}", answer.1);
+    }
+}
+
+#[test]
+fn an_answer_has_a_bounded_size() {
+    let labels = Labels::from_iter([("app".to_owned(), "x".repeat(16_000))]);
+    let logs = logs(&labels, 40_000);
+    let select = |limit| logs.select(0..Time::MAX, false, limit, |_| true, |_| true, &|| false);
+    assert_eq!(select(1_000).unwrap().len(), 1_000);
+    assert!(matches!(select(40_000), Err(SelectError::TooLarge)));
+}
+
+#[test]
+fn a_search_ends_when_its_client_has_left() {
+    let (logs, looked_at) = (logs(&Labels::default(), 20_000), AtomicUsize::new(0));
+    let wants = |_: &_| looked_at.fetch_add(1, Ordering::Relaxed) == usize::MAX;
+    let has_left = || looked_at.load(Ordering::Relaxed) >= 10;
+    let found = logs.select(0..Time::MAX, false, 1, |_| true, wants, &has_left);
+    assert!(matches!(found, Err(SelectError::Left)));
+    assert_eq!(looked_at.into_inner(), 10);
+}
+
+#[tokio::test]
+async fn a_reader_learns_that_its_client_has_left() {
+    let client = Client::new();
+    let ((begin, begun), (end, ended)) = (oneshot::channel(), oneshot::channel());
+    let (leave, left) = mpsc::channel();
+    let look = move |_: &Logs, has_left: HasLeft<'_>| {
+        begin.send(has_left()).unwrap();
+        left.recv().unwrap();
+        end.send(has_left()).unwrap();
+        Ok(())
+    };
+    tokio::select! {
+        read = client.service.read(look) => panic!("it ends too early: {read:?}"),
+        has_left = begun => assert_eq!(has_left, Ok(false)),
+    }
+    leave.send(()).unwrap();
+    assert_eq!(ended.await, Ok(true));
+}
+
+#[tokio::test]
+async fn a_follower_that_reads_nothing_is_disconnected() {
+    let client = Client::new();
+    let _connection = follow(&client).await;
+    let large = line("mail", client.service.time(), &"x".repeat(200_000));
+    assert_eq!(client.push(&large).await.0, 204);
+    pause();
+    sleep(HOUR).await;
+    assert_eq!(client.service.news.receiver_count(), 0);
+}
+
+#[tokio::test]
+async fn a_follower_may_send_no_large_message() {
+    let client = Client::new();
+    let mut connection = follow(&client).await;
+    // This is the head of a binary frame of 65,535 bytes.
+    let head = [0x82, 0xfe, 0xff, 0xff, 0, 0, 0, 0];
+    connection.write_all(&head).await.unwrap();
+    pause();
+    assert!(timeout(HOUR, rest(connection)).await.is_ok());
+}
