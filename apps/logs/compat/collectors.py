@@ -1,5 +1,5 @@
-"""A replica with a login: a client that sends protobuf, requests as collectors send them, and Grafana's questions. Then, a million
-lines with a distinct trace id each must not fill the memory."""
+"""A replica with a login: a client that sends protobuf, OpenTelemetry's exporters, requests as collectors send them, and Grafana's
+questions. Then, a million lines with a distinct trace id each must not fill the memory."""
 
 import glob
 import gzip
@@ -20,6 +20,7 @@ HERE = pathlib.Path(__file__).parent
 PROGRAM = f"target/{os.environ.get('PROFILE', 'release')}/logs"
 PORT = 11560
 WINSTON = 1_000
+OPENTELEMETRY = 1_000
 LINES = 1_000_000
 MEMORY_MIB_MAX = 400
 
@@ -75,6 +76,26 @@ def test_clients():
     assert status == 401, reason
 
 
+def test_opentelemetry(format, compression):
+    command = ["node", HERE / "opentelemetry.js", str(PORT), "secret", format, compression, str(OPENTELEMETRY)]
+    said = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+    # The exporter has understood our answers: it complains about the one line that is too old, and about nothing else.
+    [complaint] = said.splitlines()
+    assert '"rejectedLogRecords":1,' in complaint and "too old" in complaint, said
+    service = f"{format}-{compression}"
+    [stream] = query("query_range", query=f'{{service_name="{service}"}}', limit=5_000, direction="forward")["result"]
+    assert stream["stream"] == {"service_name": service, "k8s_pod_name": "shop-7"}, stream["stream"]
+    texts = sorted(text for _, text, _ in stream["values"])
+    assert texts == sorted(['{"order":7}', *(f"line {number}" for number in range(OPENTELEMETRY))]), len(texts)
+    [metadata] = [more["structuredMetadata"] for _, text, more in stream["values"] if "order" in text]
+    assert abs(int(metadata.pop("observed_timestamp")) - time.time_ns()) < 600 * 10**9
+    assert metadata == {
+        **{"host_name": "one", "scope_name": "orders", "scope_version": "1.2", "event_name": "failed"},
+        **{"severity_number": "17", "severity_text": "ERROR", "trace_id": "0af7" * 8, "span_id": "b7ad" * 4, "flags": "1"},
+        **{"http_status_code": "200", "share": "0.5", "paid": "true", "items": '["tea",-2]', "key": "AQI="},
+    }, metadata
+
+
 def test_memory(replica, directory):
     begin, step = time.time_ns(), 10_000
     ids = [random.randbytes(16).hex() for _ in range(LINES)]
@@ -112,6 +133,9 @@ def main():
                 pass
             time.sleep(0.1)
         test_clients()
+        for format in ["json", "protobuf"]:
+            for compression in ["none", "gzip"]:
+                test_opentelemetry(format, compression)
         test_memory(replica, directory)
         replica.kill()
         replica.wait()

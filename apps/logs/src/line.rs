@@ -79,6 +79,18 @@ impl Labels {
         self
     }
 
+    /// Returns the metadata of a line of this stream, under names that a query can have, and that the stream doesn't have.
+    pub fn metadata(&self, metadata: impl IntoIterator<Item = (String, String)>) -> Self {
+        let rename = |(name, value): (String, String)| {
+            let name = label_name(&name);
+            match self.get(&name) {
+                Some(_) => (name + "_extracted", value),
+                None => (name, value),
+            }
+        };
+        metadata.into_iter().map(rename).collect()
+    }
+
     /// Returns whether there are none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -89,6 +101,11 @@ impl Labels {
         let bytes = |(name, value): (&str, &str)| name.len() + value.len() + LABEL_BYTES;
         self.iter().map(bytes).sum()
     }
+}
+
+/// Replaces the characters of a name that a query can't have.
+pub fn label_name(name: &str) -> String {
+    name.replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', "_")
 }
 
 /// A line as its source wrote it.

@@ -1,4 +1,4 @@
-//! Collects lines on several machines, for clients of Loki and rsyslog.
+//! Collects lines on several machines, for clients of Loki, OpenTelemetry and rsyslog.
 
 mod answer;
 mod asked;
@@ -16,6 +16,7 @@ mod line;
 mod logql;
 mod logs;
 mod machine;
+mod otlp;
 mod parquet;
 mod port;
 mod push;
@@ -58,7 +59,7 @@ use crate::users::Users;
 const PORT: u16 = 3100;
 const HOUR: u64 = 3_600 * 1_000_000_000;
 
-/// Collects the lines of many machines, complete and in one order, for clients of Loki and rsyslog.
+/// Collects the lines of many machines, complete and in one order, for clients of Loki, OpenTelemetry and rsyslog.
 #[derive(Parser)]
 #[command(version)]
 enum Options {
@@ -167,6 +168,7 @@ fn router(service: Arc<Service>, users: Option<Users>) -> Router {
         .route("/status/buildinfo", get(status::version));
     let mut router = Router::new()
         .nest("/loki/api/v1", api)
+        .route("/otlp/v1/logs", post(otlp::export))
         .route("/metrics", get(status::metrics))
         // `push` decompresses snappy itself.
         .layer(RequestDecompressionLayer::new().pass_through_unaccepted(true));

@@ -48,18 +48,6 @@ fn is_snappy(headers: &HeaderMap, is_json: bool) -> Result<bool, Refused> {
     }
 }
 
-/// Returns the metadata of a line under names that a query can have, and that the stream doesn't have.
-fn metadata(stream: &Labels, metadata: impl IntoIterator<Item = (String, String)>) -> Labels {
-    let rename = |(name, value): (String, String)| {
-        let name = name.replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', "_");
-        match stream.get(&name) {
-            Some(_) => (name + "_extracted", value),
-            None => (name, value),
-        }
-    };
-    metadata.into_iter().map(rename).collect()
-}
-
 #[derive(Deserialize)]
 struct JsonPush {
     streams: Vec<JsonStream>,
@@ -83,7 +71,7 @@ fn from_json(body: &[u8]) -> Result<Streams, Refused> {
             Ok(Record {
                 time: time.parse().map_err(bad)?,
                 text,
-                metadata: metadata(&stream, more),
+                metadata: stream.metadata(more),
             })
         };
         let lines: Result<_, Refused> = values.into_iter().map(line).collect();
@@ -144,7 +132,7 @@ fn from_protobuf(body: &[u8]) -> Result<Streams, Refused> {
             Record {
                 time: seconds.saturating_add(time.nanos.into()).max(0) as Time,
                 text: entry.line,
-                metadata: metadata(&labels, more.map(|label| (label.name, label.value))),
+                metadata: labels.metadata(more.map(|label| (label.name, label.value))),
             }
         };
         let lines = stream.entries.into_iter().map(line).collect();

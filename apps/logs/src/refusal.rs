@@ -66,6 +66,11 @@ impl Refusal {
         (refusal.refused > 0).then_some(refusal)
     }
 
+    /// Returns how many lines were not taken.
+    pub fn count(&self) -> usize {
+        self.refused
+    }
+
     /// Notes a line. Returns that it is not kept.
     fn add(&mut self, labels: &Labels, time: Time, reason: Reason) -> bool {
         self.refused += 1;

@@ -1,0 +1,83 @@
+//! OpenTelemetry's way to send lines: OTLP over HTTP, as JSON or protobuf.
+
+mod lines;
+mod messages;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use prost::Message;
+
+use self::messages::{ExportRequest, ExportResponse, PartialSuccess};
+use crate::answer::Refused;
+use crate::body::{self, BODY_BYTES_MAX, header_value};
+use crate::service::Service;
+use crate::store::store;
+
+const JSON: &str = "application/json";
+const PROTOBUF: &str = "application/x-protobuf";
+
+/// Adds the lines of a request. If some can't be taken, the answer says so, and the exporter logs it.
+pub async fn export(
+    State(service): State<Arc<Service>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Refused> {
+    let mut share = service.room.share();
+    let body = body::read(body, BODY_BYTES_MAX, &mut share).await?;
+    let (format, now) = (Format::of(&headers)?, service.time());
+    let parse = move |body: &[u8]| lines::streams(format.decode(body)?, now);
+    let refusal = store(&service, body, share, parse).await?;
+    let partial_success = refusal.map(|refusal| PartialSuccess {
+        rejected_log_records: refusal.count() as i64,
+        error_message: refusal.to_string(),
+    });
+    Ok(format.encode(ExportResponse { partial_success }))
+}
+
+/// The format of a request, and of its answer.
+#[derive(Clone, Copy, Debug)]
+enum Format {
+    Json,
+    Protobuf,
+}
+
+impl Format {
+    fn of(headers: &HeaderMap) -> Result<Self, Refused> {
+        let unknown = |reason| Err(Refused::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
+        // The header is gone if the body was decompressed.
+        let encoding = header_value(headers, header::CONTENT_ENCODING)?;
+        if !["", "identity"].contains(&encoding) {
+            return unknown(format!(
+                "{encoding:?} is unknown: compress with gzip or deflate"
+            ));
+        }
+        match header_value(headers, header::CONTENT_TYPE)? {
+            json if json.starts_with(JSON) => Ok(Self::Json),
+            protobuf if protobuf.starts_with(PROTOBUF) => Ok(Self::Protobuf),
+            other => unknown(format!("{other:?} is unknown: send {JSON} or {PROTOBUF}")),
+        }
+    }
+
+    fn decode(self, body: &[u8]) -> Result<ExportRequest, Refused> {
+        match self {
+            Self::Json => serde_json::from_slice(body).map_err(Refused::bad),
+            Self::Protobuf => ExportRequest::decode(body).map_err(Refused::bad),
+        }
+    }
+
+    fn encode(self, answer: ExportResponse) -> Response {
+        match self {
+            Self::Json => Json(answer).into_response(),
+            Self::Protobuf => {
+                ([(header::CONTENT_TYPE, PROTOBUF)], answer.encode_to_vec()).into_response()
+            }
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Loki's rules for the records of OTLP. Some attributes of the resource are the labels of a stream. The body of a record is the text of a
+//! line. All else is the line's metadata.
+
+use std::collections::BTreeMap;
+
+use super::messages::{ExportRequest, KeyValue, LogRecord, Scope, Value};
+use crate::answer::Refused;
+use crate::line::{Labels, Record, Streams, Time, label_name};
+
+/// The attributes of a resource that become labels, as in Loki's default configuration.
+const LABELS: [&str; 18] = [
+    "cloud_availability_zone",
+    "cloud_region",
+    "container_name",
+    "deployment_environment",
+    "deployment_environment_name",
+    "k8s_cluster_name",
+    "k8s_container_name",
+    "k8s_cronjob_name",
+    "k8s_daemonset_name",
+    "k8s_deployment_name",
+    "k8s_job_name",
+    "k8s_namespace_name",
+    "k8s_pod_name",
+    "k8s_replicaset_name",
+    "k8s_statefulset_name",
+    "service_instance_id",
+    "service_name",
+    "service_namespace",
+];
+/// The memory that the lines of one request may take.
+const BYTES_MAX: usize = 96 << 20;
+
+/// Names and their values. Of two equal names, the last one counts.
+type Pairs = Vec<(String, String)>;
+
+/// The memory that a request has taken. A small request could take any amount: each line gets a copy of its resource's attributes, and
+/// each attribute in a map gets a copy of the map's name.
+#[derive(Default)]
+struct Budget(usize);
+
+impl Budget {
+    fn spend(&mut self, bytes: usize) -> Result<(), Refused> {
+        self.0 += bytes;
+        let reason = "the lines are too large with all their attributes: send smaller batches";
+        match self.0 <= BYTES_MAX {
+            true => Ok(()),
+            false => Err(Refused::too_large(reason)),
+        }
+    }
+}
+
+/// Returns the lines of a request. Those without any time are of `now`.
+///
+/// # Errors
+/// If they take too much memory.
+pub fn streams(request: ExportRequest, now: Time) -> Result<Streams, Refused> {
+    let mut streams = BTreeMap::<Labels, Vec<Record>>::new();
+    let budget = &mut Budget::default();
+    for logs in request.resource_logs {
+        let attributes = logs.resource.unwrap_or_default().attributes;
+        let (labels, of_resource) = split(flatten("", attributes, budget)?);
+        let mut lines = Vec::new();
+        for logs in logs.scope_logs {
+            let of_scope = scope(logs.scope.unwrap_or_default(), budget)?;
+            for record in logs.log_records {
+                let (time, text, own) = record_parts(record, now, budget)?;
+                let shared = of_resource.iter().chain(&of_scope);
+                budget.spend(shared.clone().map(pair_bytes).sum())?;
+                let metadata = labels.metadata(shared.cloned().chain(own));
+                lines.push(Record {
+                    time,
+                    text,
+                    metadata,
+                });
+            }
+        }
+        streams.entry(labels).or_default().extend(lines);
+    }
+    Ok(streams.into_iter().collect())
+}
+
+/// Splits the attributes of a resource into labels and metadata.
+fn split(attributes: Pairs) -> (Labels, Pairs) {
+    let is_label = |(name, _): &(String, String)| LABELS.contains(&name.as_str());
+    let (labels, metadata): (Pairs, Pairs) = attributes.into_iter().partition(is_label);
+    let default = ("service_name".to_owned(), "unknown_service".to_owned());
+    let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
+    ([default].into_iter().chain(labels).collect(), metadata)
+}
+
+/// Returns the metadata of all lines of a scope.
+fn scope(scope: Scope, budget: &mut Budget) -> Result<Pairs, Refused> {
+    let mut metadata = flatten("", scope.attributes, budget)?;
+    let dropped = number(scope.dropped_attributes_count);
+    metadata.extend(present([
+        ("scope_name", scope.name),
+        ("scope_version", scope.version),
+        ("scope_dropped_attributes_count", dropped),
+    ]));
+    Ok(metadata)
+}
+
+/// Returns the time, the text and the own metadata of a record.
+fn record_parts(
+    record: LogRecord,
+    now: Time,
+    budget: &mut Budget,
+) -> Result<(Time, String, Pairs), Refused> {
+    let (time, observed) = match (record.time_unix_nano, record.observed_time_unix_nano) {
+        (0, 0) => (now, 0),
+        (0, observed) => (observed, 0),
+        both => both,
+    };
+    let mut metadata = flatten("", record.attributes, budget)?;
+    let dropped = number(record.dropped_attributes_count);
+    metadata.extend(present([
+        ("observed_timestamp", number(observed)),
+        ("severity_number", number(record.severity_number)),
+        ("severity_text", record.severity_text),
+        ("dropped_attributes_count", dropped),
+        ("flags", number(record.flags)),
+        ("trace_id", id(&record.trace_id)),
+        ("span_id", id(&record.span_id)),
+        ("event_name", record.event_name),
+    ]));
+    let text = record.body.unwrap_or_default().into_text();
+    budget.spend(size_of::<Record>() + text.len())?;
+    Ok((time, text, metadata))
+}
+
+/// Returns attributes as texts, under names that a query can have. The attribute `method` in a map `http` is named `http_method`.
+fn flatten(prefix: &str, attributes: Vec<KeyValue>, budget: &mut Budget) -> Result<Pairs, Refused> {
+    let mut pairs = Pairs::new();
+    for KeyValue { key, value } in attributes.into_iter().filter(|it| !it.key.is_empty()) {
+        budget.spend(size_of::<(String, String)>() + prefix.len() + key.len())?;
+        let key = label_name(&key);
+        let name = match prefix {
+            "" if key.starts_with(|it: char| it.is_ascii_digit()) => format!("key_{key}"),
+            _ => format!("{prefix}{key}"),
+        };
+        let value = value.unwrap_or_default();
+        match value.value {
+            Some(Value::Map(map)) => pairs.extend(flatten(&(name + "_"), map.values, budget)?),
+            _ => pairs.push((name, value.into_text())),
+        }
+    }
+    Ok(pairs)
+}
+
+fn pair_bytes((name, value): &(String, String)) -> usize {
+    size_of::<(String, String)>() + name.len() + value.len()
+}
+
+/// Returns the fields that are not empty.
+fn present<const N: usize>(fields: [(&str, String); N]) -> impl Iterator<Item = (String, String)> {
+    let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
+    fields.map(|(name, value)| (name.to_owned(), value))
+}
+
+/// Writes a number. In OTLP, 0 means that there is none.
+fn number(number: impl Into<u64>) -> String {
+    match number.into() {
+        0 => String::new(),
+        number => number.to_string(),
+    }
+}
+
+/// Writes the id of a trace or a span. In OTLP, zeros mean that there is none.
+fn id(id: &[u8]) -> String {
+    match id.iter().all(|byte| *byte == 0) {
+        true => String::new(),
+        false => hex::encode(id),
+    }
+}

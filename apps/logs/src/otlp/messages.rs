@@ -1,0 +1,224 @@
+//! The messages of OTLP for logs, with the fields that we read. The specification of OTLP gives their names and numbers.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost::{Message, Oneof};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value as Json;
+
+#[derive(Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ExportRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub resource_logs: Vec<ResourceLogs>,
+}
+
+#[derive(Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ResourceLogs {
+    #[prost(message, optional, tag = "1")]
+    pub resource: Option<Resource>,
+    #[prost(message, repeated, tag = "2")]
+    pub scope_logs: Vec<ScopeLogs>,
+}
+
+#[derive(Message, Deserialize)]
+#[serde(default)]
+pub struct Resource {
+    #[prost(message, repeated, tag = "1")]
+    pub attributes: Vec<KeyValue>,
+}
+
+#[derive(Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ScopeLogs {
+    #[prost(message, optional, tag = "1")]
+    pub scope: Option<Scope>,
+    #[prost(message, repeated, tag = "2")]
+    pub log_records: Vec<LogRecord>,
+}
+
+#[derive(Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Scope {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(string, tag = "2")]
+    pub version: String,
+    #[prost(message, repeated, tag = "3")]
+    pub attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "4")]
+    pub dropped_attributes_count: u32,
+}
+
+#[derive(Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct LogRecord {
+    #[prost(fixed64, tag = "1")]
+    #[serde(deserialize_with = "time")]
+    pub time_unix_nano: u64,
+    #[prost(fixed64, tag = "11")]
+    #[serde(deserialize_with = "time")]
+    pub observed_time_unix_nano: u64,
+    #[prost(uint32, tag = "2")]
+    pub severity_number: u32,
+    #[prost(string, tag = "3")]
+    pub severity_text: String,
+    #[prost(message, optional, tag = "5")]
+    pub body: Option<AnyValue>,
+    #[prost(message, repeated, tag = "6")]
+    pub attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "7")]
+    pub dropped_attributes_count: u32,
+    #[prost(fixed32, tag = "8")]
+    pub flags: u32,
+    #[prost(bytes = "vec", tag = "9")]
+    #[serde(with = "hex")]
+    pub trace_id: Vec<u8>,
+    #[prost(bytes = "vec", tag = "10")]
+    #[serde(with = "hex")]
+    pub span_id: Vec<u8>,
+    #[prost(string, tag = "12")]
+    pub event_name: String,
+}
+
+#[derive(Message, Deserialize)]
+#[serde(default)]
+pub struct KeyValue {
+    #[prost(string, tag = "1")]
+    pub key: String,
+    #[prost(message, optional, tag = "2")]
+    pub value: Option<AnyValue>,
+}
+
+#[derive(Message, Deserialize)]
+#[serde(from = "JsonValue")]
+pub struct AnyValue {
+    #[prost(oneof = "Value", tags = "1, 2, 3, 4, 5, 6, 7")]
+    pub value: Option<Value>,
+}
+
+#[derive(Oneof)]
+pub enum Value {
+    #[prost(string, tag = "1")]
+    Text(String),
+    #[prost(bool, tag = "2")]
+    Bool(bool),
+    #[prost(int64, tag = "3")]
+    Int(i64),
+    #[prost(double, tag = "4")]
+    Double(f64),
+    #[prost(message, tag = "5")]
+    Array(Array),
+    #[prost(message, tag = "6")]
+    Map(Map),
+    #[prost(bytes, tag = "7")]
+    Bytes(Vec<u8>),
+}
+
+#[derive(Message, Deserialize)]
+#[serde(default)]
+pub struct Array {
+    #[prost(message, repeated, tag = "1")]
+    pub values: Vec<AnyValue>,
+}
+
+#[derive(Message, Deserialize)]
+#[serde(default)]
+pub struct Map {
+    #[prost(message, repeated, tag = "1")]
+    pub values: Vec<KeyValue>,
+}
+
+#[derive(Message, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ExportResponse {
+    #[prost(message, optional, tag = "1")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partial_success: Option<PartialSuccess>,
+}
+
+#[derive(Message, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PartialSuccess {
+    #[prost(int64, tag = "1")]
+    pub rejected_log_records: i64,
+    #[prost(string, tag = "2")]
+    pub error_message: String,
+}
+
+/// A value in JSON has one of these fields, or none.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct JsonValue {
+    string_value: Option<String>,
+    bool_value: Option<bool>,
+    int_value: Option<Json>,
+    double_value: Option<Json>,
+    array_value: Option<Array>,
+    kvlist_value: Option<Map>,
+    /// It is in base64, and is stored so.
+    bytes_value: Option<String>,
+}
+
+impl From<JsonValue> for AnyValue {
+    fn from(json: JsonValue) -> Self {
+        let values = [
+            json.string_value.or(json.bytes_value).map(Value::Text),
+            json.bool_value.map(Value::Bool),
+            json.int_value.or(json.double_value).map(number),
+            json.array_value.map(Value::Array),
+            json.kvlist_value.map(Value::Map),
+        ];
+        let value = values.into_iter().flatten().next();
+        Self { value }
+    }
+}
+
+impl AnyValue {
+    /// Returns a value as it is written in a line or a label: a text as it is, and lists and maps as JSON.
+    pub fn into_text(self) -> String {
+        text(self.into_json())
+    }
+
+    fn into_json(self) -> Json {
+        let pair = |pair: KeyValue| (pair.key, pair.value.unwrap_or_default().into_json());
+        match self.value {
+            None => Json::Null,
+            Some(Value::Text(text)) => text.into(),
+            Some(Value::Bool(is)) => is.into(),
+            Some(Value::Int(number)) => number.into(),
+            Some(Value::Double(number)) if !number.is_finite() => number.to_string().into(),
+            // Loki writes whole numbers without a point.
+            Some(Value::Double(number)) if number as i64 as f64 == number => (number as i64).into(),
+            Some(Value::Double(number)) => number.into(),
+            Some(Value::Array(array)) => array.values.into_iter().map(Self::into_json).collect(),
+            Some(Value::Map(map)) => map.values.into_iter().map(pair).collect(),
+            Some(Value::Bytes(bytes)) => STANDARD.encode(bytes).into(),
+        }
+    }
+}
+
+fn text(json: Json) -> String {
+    match json {
+        Json::Null => String::new(),
+        Json::String(text) => text,
+        other => other.to_string(),
+    }
+}
+
+/// Reads a number, which JSON may have between quotes. Anything else stays a text: one odd attribute must not cost all lines.
+fn number(json: Json) -> Value {
+    let text = text(json);
+    let number = text.parse().map(Value::Int);
+    let number = number.or_else(|_| text.parse().map(Value::Double));
+    number.unwrap_or(Value::Text(text))
+}
+
+/// Reads nanoseconds, with or without quotes.
+fn time<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    let text = text(Json::deserialize(from)?);
+    let bad = |_| D::Error::custom(format!("{text:?} is no time in nanoseconds"));
+    text.parse().map_err(bad)
+}

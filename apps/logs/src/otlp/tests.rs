@@ -1,0 +1,182 @@
+//! OTLP as exporters send it. `compat/collectors.py` lets real ones judge it.
+
+use std::io::Write;
+
+use axum::body::Body;
+use axum::http::{Request, StatusCode};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use prost::Message;
+use serde_json::{Value, json};
+
+use super::{Format, JSON, PROTOBUF, lines};
+use crate::http::Client;
+use crate::line::Streams;
+
+async fn export(client: &Client, kind: &str, encoding: &str, body: &[u8]) -> (StatusCode, String) {
+    let request = Request::post("/otlp/v1/logs").header("content-type", kind);
+    let request = request.header("content-encoding", encoding);
+    let request = request.body(Body::from(body.to_vec()));
+    client.ask(request.unwrap()).await
+}
+
+fn attribute(key: &str, value: &str) -> Value {
+    json!({ "key": key, "value": { "stringValue": value } })
+}
+
+fn record(time: u64, text: &str) -> Value {
+    json!({ "timeUnixNano": time.to_string(), "body": { "stringValue": text } })
+}
+
+fn request(attributes: &[Value], records: &[Value]) -> Vec<u8> {
+    let scope = json!({ "scope": { "name": "orders" }, "logRecords": records });
+    let logs = json!({ "resource": { "attributes": attributes }, "scopeLogs": [scope] });
+    json!({ "resourceLogs": [logs] }).to_string().into_bytes()
+}
+
+fn protobuf(json: &[u8]) -> Vec<u8> {
+    Format::Json.decode(json).unwrap().encode_to_vec()
+}
+
+fn gzip(body: &[u8]) -> Vec<u8> {
+    let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+    gzip.write_all(body).unwrap();
+    gzip.finish().unwrap()
+}
+
+/// Returns the lines of a request that arrives at the time 9.
+fn streams(json: &[u8]) -> Streams {
+    lines::streams(Format::Json.decode(json).unwrap(), 9).unwrap()
+}
+
+#[tokio::test]
+async fn both_formats_are_taken_plain_or_compressed() {
+    let client = Client::new();
+    let now = client.service.time();
+    let body = |text| request(&[], &[record(now, "first"), record(now, text)]);
+    for (kind, encoding, body, status) in [
+        (JSON, "identity", body("one"), 200),
+        (JSON, "gzip", gzip(&body("two")), 200),
+        (PROTOBUF, "identity", protobuf(&body("three")), 200),
+        (PROTOBUF, "gzip", gzip(&protobuf(&body("four"))), 200),
+        (JSON, "identity", b"{}".to_vec(), 200),
+        (PROTOBUF, "identity", Vec::new(), 200),
+        (JSON, "zstd", body("no"), 415),
+        ("text/plain", "identity", body("no"), 415),
+        (JSON, "identity", protobuf(&body("no")), 400),
+        (PROTOBUF, "identity", body("no"), 400),
+    ] {
+        let answer = export(&client, kind, encoding, &body).await;
+        assert_eq!(answer.0, status, "{kind} {encoding}: {}", answer.1);
+    }
+    assert_eq!(
+        client.texts().await,
+        ["first", "one", "two", "three", "four"]
+    );
+}
+
+#[tokio::test]
+async fn the_answer_counts_the_lines_that_are_not_taken() {
+    let client = Client::new();
+    let records = [record(client.service.time(), "new"), record(1, "old")];
+    let (status, answer) = export(&client, JSON, "identity", &request(&[], &records)).await;
+    let partial = &serde_json::from_str::<Value>(&answer).unwrap()["partialSuccess"];
+    assert!(status == 200 && answer.contains("too old"), "{answer}");
+    assert_eq!(partial["rejectedLogRecords"], 1);
+    assert_eq!(client.texts().await, ["new"]);
+}
+
+#[test]
+fn some_attributes_of_the_resource_are_labels_and_all_else_is_metadata() {
+    let resource = [
+        attribute("service.name", "shop"),
+        attribute("k8s.pod.name", "shop-7"),
+        attribute("cloud.region", ""),
+        attribute("host.name", "one"),
+    ];
+    let http = json!({ "kvlistValue": { "values": [attribute("request.method", "GET")] } });
+    let record = json!({
+        "timeUnixNano": "5", "observedTimeUnixNano": 6, "severityNumber": 9, "severityText": "INFO",
+        "traceId": "000102030405060708090A0B0C0D0E0F", "spanId": "0000000000000000", "unknown": 1,
+        "attributes": [
+            { "key": "http", "value": http },
+            attribute("2fa", "on"),
+            attribute("service.name", "other"),
+            attribute("container.name", "no label"),
+        ],
+    });
+    let [(labels, lines)] = &streams(&request(&resource, &[record]))[..] else {
+        panic!("there is one stream");
+    };
+    assert_eq!(
+        json!(labels),
+        json!({ "service_name": "shop", "k8s_pod_name": "shop-7" })
+    );
+    let metadata = json!({
+        "container_name": "no label", "host_name": "one", "http_request_method": "GET", "key_2fa": "on",
+        "observed_timestamp": "6", "scope_name": "orders", "service_name_extracted": "other",
+        "severity_number": "9", "severity_text": "INFO", "trace_id": "000102030405060708090a0b0c0d0e0f",
+    });
+    assert_eq!(json!(lines[0].metadata), metadata);
+}
+
+#[test]
+fn a_line_needs_no_service_and_no_time() {
+    let records = [json!({ "observedTimeUnixNano": "6" }), json!({})];
+    let (labels, lines) = &streams(&request(&[], &records))[0];
+    assert_eq!(labels.to_string(), r#"{service_name="unknown_service"}"#);
+    assert_eq!([lines[0].time, lines[1].time], [6, 9]);
+}
+
+#[test]
+fn each_kind_of_body_becomes_a_text() {
+    let list = json!([{ "intValue": "7" }, { "stringValue": "a" }, {}]);
+    for (body, text) in [
+        (json!(null), ""),
+        (json!({ "boolValue": true }), "true"),
+        (
+            json!({ "intValue": "-9007199254740993" }),
+            "-9007199254740993",
+        ),
+        (json!({ "doubleValue": 2.0 }), "2"),
+        (json!({ "doubleValue": 0.5 }), "0.5"),
+        (json!({ "doubleValue": "NaN" }), "NaN"),
+        (json!({ "bytesValue": "AQI=" }), "AQI="),
+        (
+            json!({ "arrayValue": { "values": list } }),
+            r#"[7,"a",null]"#,
+        ),
+        (
+            json!({ "kvlistValue": { "values": [attribute("a", "b")] } }),
+            r#"{"a":"b"}"#,
+        ),
+    ] {
+        let streams = streams(&request(&[], &[json!({ "body": body })]));
+        assert_eq!(streams[0].1[0].text, text);
+    }
+}
+
+#[tokio::test]
+async fn a_small_request_cant_grow_without_a_limit() {
+    let client = Client::new();
+    let long = "x".repeat(200_000);
+    let resource = [attribute("host.name", &long)];
+    let map = json!({ "kvlistValue": { "values": vec![attribute("a", ""); 1_000] } });
+    let record = record(client.service.time(), "x");
+    for (body, reason) in [
+        (
+            request(&resource, &vec![record.clone(); 1_000]),
+            "smaller batches",
+        ),
+        (
+            request(&[json!({ "key": long, "value": map })], &[]),
+            "smaller batches",
+        ),
+        // These fit into the memory, and not into one command of the log.
+        (request(&resource, &vec![record; 100]), "bytes"),
+    ] {
+        let answer = export(&client, JSON, "identity", &body).await;
+        assert!(answer.0 == 413 && answer.1.contains(reason), "{answer:?}");
+    }
+    assert_eq!(client.texts().await, [""; 0]);
+}
