@@ -48,12 +48,17 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post};
 use clap::Parser;
+use mimalloc::MiMalloc;
 use tower_http::decompression::RequestDecompressionLayer;
 
 use crate::logs::Keep;
 use crate::port::Server;
 use crate::service::Service;
 use crate::users::Users;
+
+/// It gives the memory of a large request back. The system's allocator keeps it for each thread that has had one.
+#[global_allocator]
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// The port of Loki.
 const PORT: u16 = 3100;
