@@ -6,6 +6,7 @@ mod port;
 mod process;
 mod replace;
 mod three;
+mod web;
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -17,6 +18,7 @@ pub use port::Port;
 pub use process::end_process_with;
 pub use replace::ReplaceOptions;
 pub use three::ThreeOptions;
+pub use web::WebOptions;
 
 /// Time after which a command without a known outcome is given up.
 pub const PATIENCE: Duration = Duration::from_secs(30);

@@ -43,7 +43,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use apps_group::{ReplaceOptions, ReplicaOptions, ThreeOptions};
+use apps_group::{ReplaceOptions, ReplicaOptions, ThreeOptions, WebOptions};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post};
@@ -74,6 +74,8 @@ enum Options {
     Serve {
         #[command(flatten)]
         replica: ReplicaOptions,
+        #[command(flatten)]
+        web: WebOptions,
         /// Remove lines after so many hours
         #[arg(long, default_value_t = 168)]
         keep_hours: u64,
@@ -117,6 +119,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         Options::Demo(options) => options.run("logs", PORT)?,
         Options::Serve {
             replica,
+            web,
             keep_hours,
             keep_mib,
             user_file,
@@ -126,7 +129,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
                 bytes: keep_mib.saturating_mul(1 << 20),
             };
             let users = user_file.map(|path| Users::read(&path)).transpose()?;
-            serve(&replica, keep, users).await?;
+            serve(&replica, &web, keep, users).await?;
         }
         Options::Replace(options) => options.run()?,
         Options::Tail {
@@ -145,15 +148,17 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
 
 async fn serve(
     options: &ReplicaOptions,
+    web: &WebOptions,
     keep: Keep,
     users: Option<Users>,
 ) -> Result<(), Box<dyn Error>> {
     let listener = options.bind().await?;
+    let address = listener.local_addr()?;
     let service = Service::start(options, keep)?;
     apps_group::end_process_with(service.watch_status());
     let server = Server {
         is_relp_local: users.is_some(),
-        router: router(Arc::clone(&service), users),
+        router: web.guard(router(Arc::clone(&service), users), address),
         service,
     };
     Ok(server.run(listener).await?)

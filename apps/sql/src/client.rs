@@ -1,7 +1,7 @@
 //! A client's connection to the database. It can't commit, and can't touch what the replica needs.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use rusqlite::config::DbConfig;
@@ -41,6 +41,8 @@ pub struct Seen {
     pub inserts: bool,
     /// It changes rows.
     pub changes: bool,
+    /// It drops a table or a view. SQLite reports that as a deletion of rows, too.
+    drops: bool,
     /// Why it is refused.
     refusal: Option<String>,
 }
@@ -55,11 +57,15 @@ pub struct Prepared<'a> {
     pub seen: Seen,
 }
 
+/// The call for which statements run. The handler of the call owns the value, and drops it when the client hangs up.
+pub type Caller = Weak<()>;
+
 /// The state that the connection's hooks share with its owner.
 pub struct Watched {
     seen: Mutex<Seen>,
     is_client: Mutex<bool>,
     until: Mutex<Instant>,
+    caller: Mutex<Option<Caller>>,
 }
 
 /// These read, or count only for the connection. Others could change what the replica relies on.
@@ -117,17 +123,33 @@ pub fn open(path: &Path) -> rusqlite::Result<(Connection, Arc<Watched>)> {
         seen: Mutex::default(),
         is_client: Mutex::new(false),
         until: Mutex::new(Instant::now()),
+        caller: Mutex::default(),
     });
     let (authorizer, clock) = (Arc::clone(&watched), Arc::clone(&watched));
     connection.authorizer(Some(move |context: AuthContext<'_>| {
         authorizer.authorize(context)
     }))?;
-    let is_over = move || *lock(&clock.is_client) && *lock(&clock.until) < Instant::now();
+    let is_over = move || *lock(&clock.is_client) && clock.is_over();
     connection.progress_handler(STEPS, Some(is_over))?;
     Ok((connection, watched))
 }
 
 impl Watched {
+    /// Lets the next statements end when this caller leaves.
+    pub fn work_for(&self, caller: Caller) {
+        *lock(&self.caller) = Some(caller);
+    }
+
+    /// Returns whether nobody waits for the answer any more.
+    pub fn has_caller_left(&self) -> bool {
+        let caller = lock(&self.caller);
+        caller.as_ref().is_some_and(|it| it.strong_count() == 0)
+    }
+
+    fn is_over(&self) -> bool {
+        *lock(&self.until) < Instant::now() || self.has_caller_left()
+    }
+
     /// Does something for a client, whose statements are watched. It may take 30 seconds.
     pub fn for_client<T>(&self, work: impl FnOnce() -> T) -> T {
         *lock(&self.until) = Instant::now() + STATEMENT_MAX;
@@ -139,9 +161,8 @@ impl Watched {
 
     /// Says why a statement has failed that was interrupted: the replica needed the database, unless its time was over.
     pub fn explain(&self, failure: Failure) -> Failure {
-        let is_over = *lock(&self.until) < Instant::now();
         match failure.code {
-            "SQLITE_INTERRUPT" if !is_over => Failure::turn_lost(),
+            "SQLITE_INTERRUPT" if !self.is_over() => Failure::turn_lost(),
             _ => failure,
         }
     }
@@ -157,11 +178,17 @@ impl Watched {
     ) -> Result<Option<Prepared<'a>>, Failure> {
         *lock(&self.seen) = Seen::default();
         let statement = self.for_client(prepare);
-        let seen = lock(&self.seen).clone();
+        let mut seen = lock(&self.seen).clone();
         if let Some(refusal) = seen.refusal {
             return Err(Failure::new("SQLITE_AUTH", refusal));
         }
-        Ok(statement?.map(|statement| Prepared {
+        let Some(statement) = statement? else {
+            return Ok(None);
+        };
+        // A virtual table prepares writes of its own when it is first used, also for a read.
+        seen.changes &= !seen.drops && !statement.readonly();
+        seen.inserts &= seen.changes;
+        Ok(Some(Prepared {
             connection,
             statement,
             seen,
@@ -191,9 +218,12 @@ impl Watched {
             {
                 seen.changes = true;
             }
+            AuthAction::DropTable { .. }
+            | AuthAction::DropView { .. }
+            | AuthAction::DropVtable { .. } => seen.drops = true,
             _ => {}
         }
-        seen.refusal = seen.refusal.take().or_else(|| refusal(&context.action));
+        seen.refusal = seen.refusal.take().or_else(|| refusal(&context));
         match seen.refusal {
             Some(_) => Authorization::Deny,
             None => Authorization::Allow,
@@ -205,13 +235,14 @@ fn is_schema(table: &str) -> bool {
     table.starts_with("sqlite_")
 }
 
-fn refusal(action: &AuthAction<'_>) -> Option<String> {
-    let what = match action {
+fn refusal(context: &AuthContext<'_>) -> Option<String> {
+    let what = match context.action {
         // VACUUM needs it, too.
         AuthAction::Attach { .. } | AuthAction::Detach { .. } => "ATTACH and VACUUM".to_owned(),
-        AuthAction::CreateTempTable { .. }
-        | AuthAction::CreateTempView { .. }
-        | AuthAction::CreateTempTrigger { .. } => "a temporary table, view or trigger".to_owned(),
+        // Each way to create something temporary inserts it into the schema of `temp`.
+        AuthAction::Insert { .. } if context.database_name == Some("temp") => {
+            "a temporary table, view or trigger".to_owned()
+        }
         AuthAction::Pragma {
             pragma_name,
             pragma_value,

@@ -1,7 +1,10 @@
 //! Errors with the codes that clients of libSQL know.
 
+use std::io;
+
 use little_raft::error::ProposeError;
 use rusqlite::ErrorCode;
+use rusqlite::ffi::SQLITE_CONSTRAINT_DATATYPE;
 use thiserror::Error;
 
 use crate::pages::PagesError;
@@ -14,6 +17,8 @@ pub struct Failure {
     pub code: &'static str,
     /// The text for people.
     pub message: String,
+    /// A row has broken a constraint. SQLite has then taken back as much as the conflict clause says, such as `OR FAIL`.
+    pub is_conflict: bool,
 }
 
 impl Failure {
@@ -22,6 +27,7 @@ impl Failure {
         Self {
             code,
             message: message.into(),
+            is_conflict: false,
         }
     }
 
@@ -77,11 +83,23 @@ impl From<rusqlite::Error> for Failure {
             }
             other => other.to_string(),
         };
+        if text.contains("must use the same text encoding") {
+            let text = "the database was replaced by a file with another text encoding: begin a new stream";
+            return Self::new("STREAM_EXPIRED", text);
+        }
+        // A wrong type in a strict table has the code of a constraint, but no conflict clause.
+        let is_conflict = error.sqlite_error().is_some_and(|error| {
+            error.code == ErrorCode::ConstraintViolation
+                && error.extended_code.get() != SQLITE_CONSTRAINT_DATATYPE
+        });
         let code = match error.sqlite_error_code().map_or("SQLITE_UNKNOWN", name) {
             "SQLITE_UNKNOWN" if text.ends_with("syntax error") => "SQL_PARSE_ERROR",
             code => code,
         };
-        Self::new(code, format!("SQLite error: {text}"))
+        Self {
+            is_conflict,
+            ..Self::new(code, format!("SQLite error: {text}"))
+        }
     }
 }
 
@@ -90,7 +108,22 @@ impl From<PagesError> for Failure {
         match error {
             PagesError::Sqlite(error) => error.into(),
             PagesError::File(error) => Self::new("SQLITE_IOERR", error.to_string()),
+            PagesError::Invalid(_) | PagesError::Damaged => {
+                Self::new("SQLITE_CORRUPT", error.to_string())
+            }
         }
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        PagesError::File(error).into()
+    }
+}
+
+impl From<tokio::task::JoinError> for Failure {
+    fn from(error: tokio::task::JoinError) -> Self {
+        Self::unknown(error)
     }
 }
 

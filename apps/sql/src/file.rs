@@ -1,89 +1,97 @@
 //! The whole database as a plain SQLite file, while everything runs.
 
 use std::io;
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
-use rusqlite::Connection;
 use tempfile::NamedTempFile;
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
+use crate::directory::create_upload;
 use crate::failure::Failure;
 use crate::http::{Site, refuse};
-use crate::machine::database;
-use crate::pages::{PAGE_BYTES, Page, PagesError, Stamp, count, numbers};
-use crate::service::Service;
+use crate::pages::{LOCK_PAGE, PAGE_BYTES, Page, PagesError};
 use crate::view::View;
+use crate::{header, upload};
 
-/// The bytes in which a file says whether there is a write-ahead log beside it.
-const VERSIONS: std::ops::Range<usize> = 18..20;
-/// Time in which all replicas should have written a new database.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// Time after which a transfer ends if its client sends or reads nothing.
+const SILENCE: Duration = Duration::from_secs(60);
 /// The number of pages that go out at once.
 const PAGES: usize = 64;
+/// An upload is on the disk so many times for a while: as it came, in the log, staged, in SQLite's log, and in the database.
+const COPIES: u64 = 5;
 
 /// Sends the database as it is now.
 pub async fn save(State(site): State<Site>) -> Response {
-    let (pages, rows) = mpsc::channel::<io::Result<Bytes>>(PAGES);
     let opened = spawn_blocking(move || {
         site.service.catch_up()?;
-        let view = View::open(&site.service.directory)?;
-        spawn_blocking(move || {
-            for content in view.pages().map(|page| page.map(plain)) {
-                // An error ends the answer before its end, so that nobody takes it for the whole file.
-                if pages
-                    .blocking_send(content.map_err(io::Error::other))
-                    .is_err()
-                {
-                    return;
-                }
-            }
-        });
-        Ok::<_, Failure>(())
+        Ok::<_, Failure>(View::open(&site.service.directory)?)
     });
-    match opened.await {
-        Ok(Ok(())) => {
-            let body = stream::unfold(rows, async |mut rows| Some((rows.recv().await?, rows)));
-            let body = Body::from_stream(body);
-            ([(CONTENT_TYPE, "application/vnd.sqlite3")], body).into_response()
+    let view = match opened.await {
+        Ok(Ok(view)) => view,
+        Ok(Err(failure)) => return refuse(StatusCode::SERVICE_UNAVAILABLE, failure),
+        Err(error) => return refuse(StatusCode::INTERNAL_SERVER_ERROR, Failure::unknown(error)),
+    };
+    // With the length, nobody takes an answer that ends early for the whole file.
+    let length = u64::from(view.count) * PAGE_BYTES as u64;
+    let headers = [
+        (CONTENT_TYPE, "application/vnd.sqlite3".to_owned()),
+        (CONTENT_LENGTH, length.to_string()),
+    ];
+    let (sender, pages) = mpsc::channel(PAGES);
+    spawn_blocking(move || send(&view, &sender));
+    let body = stream::unfold(pages, async |mut pages| Some((pages.recv().await?, pages)));
+    (headers, Body::from_stream(body)).into_response()
+}
+
+/// SQLite's log grows for as long as a view is open. So a client that doesn't read loses its view.
+fn send(view: &View, sender: &mpsc::Sender<Result<Bytes, PagesError>>) {
+    for page in view.pages() {
+        let sent = sender.send_timeout(page.map(plain), SILENCE);
+        if Handle::current().block_on(sent).is_err() {
+            return;
         }
-        Ok(Err(failure)) => refuse(StatusCode::SERVICE_UNAVAILABLE, failure),
-        Err(error) => refuse(StatusCode::INTERNAL_SERVER_ERROR, Failure::unknown(error)),
     }
 }
 
-fn plain(page: Page) -> Bytes {
+/// Returns the bytes that a plain file has for this page.
+pub fn plain(page: Page) -> Bytes {
     let mut content = page.content.to_vec();
     if page.number == 1 {
-        content[VERSIONS].fill(1);
+        header::for_backup(&mut content);
+    }
+    if page.number == LOCK_PAGE + 1 {
+        // Replicas leave out the page before this one, but it has its place in a file.
+        content.splice(..0, [0; PAGE_BYTES]);
     }
     content.into()
 }
 
 /// Replaces the database by a file.
 pub async fn load(State(site): State<Site>, body: Body) -> Response {
+    let Ok(permit) = site.upload.clone().try_acquire_owned() else {
+        let failure = Failure::busy("another file is being uploaded");
+        return refuse(StatusCode::SERVICE_UNAVAILABLE, failure);
+    };
     let loaded = async {
-        let file = NamedTempFile::new_in(&site.service.directory)?;
-        let mut out = File::from_std(file.reopen()?);
-        let mut body = body.into_data_stream();
-        while let Some(bytes) = body.next().await {
-            out.write_all(&bytes.map_err(io::Error::other)?).await?;
-        }
-        out.flush().await?;
-        if out.metadata().await?.len() == 0 {
-            // SQLite would take it for a database without tables.
-            return Err(Failure::new("REQUEST_INVALID", "the file is empty"));
-        }
-        spawn_blocking(move || replace(&site.service, file.path())).await?
+        let file = create_upload(&site.service.directory)?;
+        let disk = rustix::fs::fstatvfs(&file).map_err(io::Error::from)?;
+        receive(body, &file, disk.f_bavail * disk.f_frsize / COPIES).await?;
+        let replaced = spawn_blocking(move || {
+            let _permit = permit;
+            upload::replace(&site.service, file)
+        });
+        replaced.await?
     };
     match loaded.await {
         Ok(()) => StatusCode::NO_CONTENT.into_response(),
@@ -91,55 +99,24 @@ pub async fn load(State(site): State<Site>, body: Body) -> Response {
     }
 }
 
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        PagesError::File(error).into()
-    }
-}
-
-impl From<tokio::task::JoinError> for Failure {
-    fn from(error: tokio::task::JoinError) -> Self {
-        Self::unknown(error)
-    }
-}
-
-fn replace(service: &Service, path: &Path) -> Result<(), Failure> {
-    let file = Connection::open(path)?;
-    let state: String = file.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
-    if state != "ok" {
-        let text = format!("the file is damaged: {state}");
-        return Err(Failure::new("SQLITE_CORRUPT", text));
-    }
-    let size = PAGE_BYTES as i64;
-    if file.query_row("PRAGMA page_size", [], |row| row.get::<_, i64>(0))? != size {
-        file.execute_batch(&format!(
-            "PRAGMA journal_mode = DELETE; PRAGMA page_size = {size}; VACUUM"
-        ))?;
-    }
-    // Replicas have a write-ahead log, and the first page must say so.
-    file.execute_batch("PRAGMA journal_mode = WAL; BEGIN")?;
-    let pages = || {
-        let numbers = numbers(1..=count(&file)?);
-        let pages = numbers.filter_map(|number| Page::read(&file, number).transpose());
-        Ok::<_, Failure>(pages.map(|page| page.map_err(Failure::from)))
-    };
-    let mut checksum = 0_u64;
-    for page in pages()? {
-        checksum = checksum.wrapping_add(page?.hash());
-    }
-    let _turn = service.wait_for_turn()?;
-    service.catch_up()?;
-    let stamp = || Stamp::read(&Connection::open(database(&service.directory))?);
-    match service.replace(stamp()?.index, checksum, pages()?) {
-        Err(failure) if failure.code == "OUTCOME_UNKNOWN" => {
-            // The replicas may still be writing. The checksum says whether they did.
-            let begun = Instant::now();
-            while service.catch_up().is_err() && begun.elapsed() < PATIENCE {}
-            match stamp()?.checksum == checksum {
-                true => Ok(()),
-                false => Err(failure),
-            }
+/// Writes a body to a file.
+///
+/// # Errors
+/// If the body is too long or stalls, and those of the disk.
+pub async fn receive(body: Body, file: &NamedTempFile, bytes_max: u64) -> Result<(), Failure> {
+    let (mut out, mut length) = (File::from_std(file.reopen()?), 0);
+    let mut body = body.into_data_stream();
+    let stalled = |_| Failure::new("REQUEST_INVALID", "the rest of the file hasn't come");
+    while let Some(bytes) = timeout(SILENCE, body.next()).await.map_err(stalled)? {
+        let bytes = bytes.map_err(io::Error::other)?;
+        length += bytes.len() as u64;
+        if length > bytes_max {
+            let text = format!(
+                "the disk has room for a file of {bytes_max} bytes: an upload needs {COPIES} times its size for a while"
+            );
+            return Err(Failure::new("SQLITE_FULL", text));
         }
-        result => result,
+        out.write_all(&bytes).await?;
     }
+    Ok(out.flush().await?)
 }

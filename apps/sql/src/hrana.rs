@@ -14,10 +14,12 @@ use crate::failure::Failure;
 use crate::session::Session;
 use crate::value;
 
-/// The most that one answer may contain, in bytes.
+/// The most that the answer to one call may contain, in bytes.
 const ANSWER_MAX: usize = 64 << 20;
 /// The most texts that a client may store.
 const TEXTS_MAX: usize = 1_000;
+/// The most bytes of these texts together.
+const TEXTS_BYTES_MAX: usize = 64 << 20;
 
 /// Carries out one request. Returns `None` as the session if the client has closed it.
 pub fn answer(session: &mut Option<Session>, request: StreamRequest) -> StreamResult {
@@ -72,8 +74,11 @@ fn respond(session: &mut Session, request: StreamRequest) -> Result<StreamRespon
             StreamResponse::Describe(DescribeStreamResp { result })
         }
         StreamRequest::StoreSql(request) => {
-            if session.texts.len() >= TEXTS_MAX {
-                let text = format!("a stream may store {TEXTS_MAX} texts at most");
+            let bytes: usize = session.texts.values().map(String::len).sum();
+            if session.texts.len() >= TEXTS_MAX || bytes + request.sql.len() > TEXTS_BYTES_MAX {
+                let text = format!(
+                    "a stream may store {TEXTS_MAX} texts of {TEXTS_BYTES_MAX} bytes together at most"
+                );
                 return Err(Failure::new("SQL_STORE_FULL", text));
             }
             if session.texts.contains_key(&request.sql_id) {
@@ -113,10 +118,12 @@ fn text(session: &Session, sql: Option<String>, number: Option<i32>) -> Result<S
 
 fn execute(session: &mut Session, statement: &Stmt) -> Result<StmtResult, Failure> {
     let sql = text(session, statement.sql.clone(), statement.sql_id)?;
+    let mut bytes = session.answer_bytes;
     let result = session.execute(&sql, &mut |prepared| {
         value::bind(&mut prepared.statement, statement)?;
-        run(prepared, statement.want_rows.unwrap_or(true)).map(Some)
+        run(prepared, statement.want_rows.unwrap_or(true), &mut bytes).map(Some)
     })?;
+    session.answer_bytes = bytes;
     // A statement that only begins or ends a transaction has no rows.
     Ok(result.unwrap_or_else(nothing))
 }
@@ -134,37 +141,41 @@ fn nothing() -> StmtResult {
     }
 }
 
-fn run(prepared: &mut Prepared<'_>, wants_rows: bool) -> Result<StmtResult, Failure> {
+/// Runs a statement, and adds the size of its rows to `bytes`.
+fn run(
+    prepared: &mut Prepared<'_>,
+    wants_rows: bool,
+    bytes: &mut usize,
+) -> Result<StmtResult, Failure> {
     let Prepared {
         connection,
         statement,
         seen,
     } = prepared;
-    let columns = statement.columns();
-    let cols: Vec<_> = columns
-        .map(|column| Col {
-            name: Some(column.name().to_owned()),
-            decltype: column.decl_type().map(str::to_owned),
-        })
-        .collect();
-    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut rows = Vec::new();
     let mut found = statement.raw_query();
     while let Some(row) = found.next()? {
         if !wants_rows {
             continue;
         }
-        let values = (0..cols.len()).map(|column| Ok(value::from_sqlite(row.get_ref(column)?)));
+        let values = (0..row.as_ref().column_count())
+            .map(|column| Ok(value::from_sqlite(row.get_ref(column)?)));
         let values = values.collect::<rusqlite::Result<Vec<_>>>()?;
-        bytes += values.iter().map(value::bytes).sum::<usize>();
-        if bytes > ANSWER_MAX {
+        *bytes += values.iter().map(value::bytes).sum::<usize>();
+        if *bytes > ANSWER_MAX {
             let text = format!("the answer would have more than {ANSWER_MAX} bytes");
             return Err(Failure::new("RESPONSE_TOO_LARGE", text));
         }
         rows.push(Row { values });
     }
     drop(found);
+    // SQLite prepares a statement again if the schema has changed before its first step. So its columns are only known now.
+    let cols = statement.columns().map(|column| Col {
+        name: Some(column.name().to_owned()),
+        decltype: column.decl_type().map(str::to_owned),
+    });
     Ok(StmtResult {
-        cols,
+        cols: cols.collect(),
         rows,
         affected_row_count: if seen.changes {
             connection.changes()

@@ -19,8 +19,11 @@ use libsql_hrana::proto::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
+use crate::bodies::{Room, collect};
+use crate::client::Caller;
 use crate::failure::Failure;
 use crate::file;
 use crate::hrana::{answer, batch, error};
@@ -29,8 +32,8 @@ use crate::service::Service;
 use crate::session::Session;
 use crate::streams::Streams;
 
-/// The largest request, in bytes.
-pub const BODY_MAX: usize = 64 << 20;
+/// The most sessions that may wait for their clients. Each has files open.
+const STREAMS_MAX: usize = 2_000;
 /// With this header, any replica answers reads from what it has.
 pub const READS: HeaderName = HeaderName::from_static("x-little-raft-reads");
 
@@ -41,6 +44,8 @@ pub struct Site {
     pub service: Arc<Service>,
     /// The way to the leader.
     pub leader: Arc<Leader>,
+    /// The permit for the one upload that may run.
+    pub upload: Arc<Semaphore>,
     streams: Arc<Streams>,
     token: Option<Arc<str>>,
 }
@@ -50,7 +55,8 @@ pub fn pages(service: Arc<Service>, token: Option<Arc<str>>) -> Router {
     let site = Site {
         service,
         leader: Arc::default(),
-        streams: Arc::default(),
+        upload: Arc::new(Semaphore::new(1)),
+        streams: Arc::new(Streams::new(STREAMS_MAX)),
         token,
     };
     tokio::spawn(Arc::clone(&site.streams).watch());
@@ -59,13 +65,14 @@ pub fn pages(service: Arc<Service>, token: Option<Arc<str>>) -> Router {
         .route("/v3/pipeline", post(pipeline))
         .route("/v3/cursor", post(cursor))
         .route_layer(from_fn_with_state(site.clone(), pass))
-        .layer(DefaultBodyLimit::max(BODY_MAX));
+        .route_layer(from_fn_with_state(Room::default(), collect));
     let files = Router::new()
         .route("/file", get(file::save).put(file::load))
-        .route("/metrics", get(metrics))
-        .layer(DefaultBodyLimit::disable());
+        .route("/metrics", get(metrics));
     calls
         .merge(files)
+        // `collect` and `file::load` have bounds of their own.
+        .layer(DefaultBodyLimit::disable())
         .route_layer(from_fn_with_state(site.clone(), authorize))
         // With these, clients find out which versions of the protocol there are.
         .route("/v2", get(|| async {}))
@@ -132,8 +139,8 @@ async fn metrics(State(site): State<Site>) -> Response {
 }
 
 async fn pipeline(State(site): State<Site>, headers: HeaderMap, body: Bytes) -> Response {
-    carry_out(body, move |request: PipelineReqBody| {
-        let mut session = Some(site.session(request.baton, &headers)?);
+    carry_out(body, move |request: PipelineReqBody, caller| {
+        let mut session = Some(site.session(request.baton, &headers, caller)?);
         let requests = request.requests.into_iter();
         let results = requests
             .map(|request| answer(&mut session, request))
@@ -150,8 +157,8 @@ async fn pipeline(State(site): State<Site>, headers: HeaderMap, body: Bytes) -> 
 
 /// Answers one batch in many lines.
 async fn cursor(State(site): State<Site>, headers: HeaderMap, body: Bytes) -> Response {
-    carry_out(body, move |request: CursorReqBody| {
-        let mut session = site.session(request.baton, &headers)?;
+    carry_out(body, move |request: CursorReqBody, caller| {
+        let mut session = site.session(request.baton, &headers, caller)?;
         let result = batch(&mut session, &request.batch);
         let first = CursorRespBody {
             baton: site.streams.put(session),
@@ -191,18 +198,25 @@ async fn cursor(State(site): State<Site>, headers: HeaderMap, body: Bytes) -> Re
 }
 
 impl Site {
-    fn session(&self, baton: Option<String>, headers: &HeaderMap) -> Result<Session, Failure> {
-        match baton {
+    fn session(
+        &self,
+        baton: Option<String>,
+        headers: &HeaderMap,
+        caller: Caller,
+    ) -> Result<Session, Failure> {
+        let mut session = match baton {
             Some(baton) => self.streams.take(&baton),
             None => Session::new(Arc::clone(&self.service), headers.contains_key(READS)),
-        }
+        }?;
+        session.begin_call(caller);
+        Ok(session)
     }
 }
 
 /// Reads a request, and answers it on a thread that may wait.
 async fn carry_out<R: DeserializeOwned + Send + 'static>(
     body: Bytes,
-    work: impl FnOnce(R) -> Result<Vec<u8>, Failure> + Send + 'static,
+    work: impl FnOnce(R, Caller) -> Result<Vec<u8>, Failure> + Send + 'static,
 ) -> Response {
     let request = match serde_json::from_slice(&body) {
         Ok(request) => request,
@@ -214,7 +228,10 @@ async fn carry_out<R: DeserializeOwned + Send + 'static>(
             return refuse(StatusCode::BAD_REQUEST, failure);
         }
     };
-    match spawn_blocking(move || work(request)).await {
+    // This future is dropped when the client hangs up, and the thread goes on. The thread notices that `call` is gone.
+    let call = Arc::new(());
+    let caller = Arc::downgrade(&call);
+    match spawn_blocking(move || work(request, caller)).await {
         Ok(Ok(answer)) => {
             ([(CONTENT_TYPE, "application/json")], Body::from(answer)).into_response()
         }

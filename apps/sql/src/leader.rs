@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
+use axum::http::header::{HOST, ORIGIN};
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, Uri};
 use axum::middleware::Next;
@@ -15,8 +16,9 @@ use hyper_util::rt::TokioExecutor;
 use little_raft::ReplicaId;
 use tokio::time::sleep;
 
+use crate::connections::IDLE_MAX;
 use crate::failure::Failure;
-use crate::http::{BODY_MAX, READS, Site, refuse};
+use crate::http::{READS, Site, refuse};
 use crate::service::Service;
 use crate::turns::lock;
 
@@ -44,8 +46,11 @@ enum Unanswered {
 
 impl Default for Leader {
     fn default() -> Self {
+        let mut client = Client::builder(TokioExecutor::new());
+        // A call must not be sent on a connection that the leader is about to close.
+        client.pool_idle_timeout(IDLE_MAX / 2);
         Self {
-            client: Client::builder(TokioExecutor::new()).build_http(),
+            client: client.build_http(),
             known: Mutex::default(),
         }
     }
@@ -57,13 +62,8 @@ pub async fn pass(State(site): State<Site>, request: Request, next: Next) -> Res
         return next.run(request).await;
     }
     let (parts, body) = request.into_parts();
-    let Ok(body) = to_bytes(body, BODY_MAX).await else {
-        let text = format!("the body is cut off, or has more than {BODY_MAX} bytes");
-        return refuse(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            Failure::new("REQUEST_INVALID", text),
-        );
-    };
+    let body = to_bytes(body, usize::MAX).await;
+    let body = body.expect("`bodies::collect` has read it into memory");
     let begun = Instant::now();
     while begun.elapsed() < PATIENCE {
         let replica = &site.service.replica;
@@ -123,10 +123,11 @@ impl Leader {
         *request.method_mut() = parts.method.clone();
         *request.uri_mut() = uri;
         *request.headers_mut() = parts.headers.clone();
-        request
-            .headers_mut()
-            .insert(PASSED, HeaderValue::from_static("1"));
-        request.headers_mut().remove("host");
+        let headers = request.headers_mut();
+        headers.insert(PASSED, HeaderValue::from_static("1"));
+        // This replica has checked both headers. The leader may not know the name under which it is reached here.
+        headers.insert(HOST, HeaderValue::from_static("localhost"));
+        headers.remove(ORIGIN);
         match self.client.request(request).await {
             Ok(answer) if answer.status() == StatusCode::MISDIRECTED_REQUEST => {
                 Err(Unanswered::Refused)

@@ -1,17 +1,18 @@
 //! The replicated database. It is durable by itself: its first page says up to which entry it has changed.
 
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::fs;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use little_raft::state_machine::{LibraryState, Question, ResponseCodec};
 use little_raft::{Bytes, Entry, Position, StateMachine};
-use rusqlite::Connection;
 use serde::{Deserialize, Serialize};
 
+use crate::database::Database;
+use crate::directory::{self, POSITION, database, write_whole};
 use crate::frames::Frames;
-use crate::pages::{PAGE_BYTES, Page, PagesError, Stamp, checksum_with, count, numbers, write};
+use crate::pages::{Page, PagesError, Stamp};
 use crate::staged::{Progress, Staged};
 use crate::turns::Turns;
 use crate::view::{Header, View, Whole};
@@ -41,10 +42,19 @@ impl Command {
     }
 }
 
+/// The response to a command. It is the same on all replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// Another change came first. Nothing has changed.
+    Conflict,
+    /// The command was carried out.
+    Made,
+    /// The command can't be carried out. Nothing has changed.
+    Invalid,
+}
+
 /// After so many entries the database is flushed. Until then, the log has what a power cut would take.
 const FLUSH_EVERY: u64 = 1_000;
-/// The file that says where a restart begins.
-const POSITION: &str = "position";
 
 /// The place in the log where a restart begins. The database may be ahead of it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -57,15 +67,11 @@ struct Flushed {
 
 /// The state machine.
 pub struct Machine {
-    /// Only this one commits.
-    connection: Connection,
+    database: Database,
     directory: PathBuf,
     frames: Arc<Frames>,
-    turns: Arc<Turns>,
-    /// The last change that was applied.
+    /// The last change that was applied. After a restart, the database may have later ones.
     stamp: Stamp,
-    /// The last change in the database. After a restart, older ones come again.
-    newest: u64,
     staged: Staged,
     flushed: Flushed,
     is_flush_due: bool,
@@ -77,32 +83,26 @@ impl Machine {
     /// Opens the database in this directory.
     ///
     /// # Errors
-    /// If it can't be read, or is none of ours.
+    /// If it can't be read, is damaged, or is none of ours.
     pub fn open(directory: &Path, port: u16) -> Result<Self, PagesError> {
-        let path = database(directory);
-        let connection = connect(&path)?;
-        let position = directory.join(POSITION);
+        directory::prepare(directory)?;
+        let (path, position) = (database(directory), directory.join(POSITION));
         let is_new = !position.exists();
-        if is_new {
-            stamp_first(&connection)?;
-        }
-        let stamp = Stamp::read(&connection)?;
+        let database = Database::open(&path, is_new)?;
         let flushed: Flushed = match is_new {
             true => Flushed {
-                stamp,
+                stamp: database.stamp,
                 ..Flushed::default()
             },
             false => postcard::from_bytes(&fs::read(position)?).map_err(io::Error::other)?,
         };
         let mut machine = Self {
             frames: Arc::new(Frames::open(&path)?),
-            turns: Arc::default(),
             stamp: flushed.stamp,
-            newest: stamp.index,
             staged: Staged::open(directory, flushed.staged)?,
             flushed,
             is_flush_due: false,
-            connection,
+            database,
             directory: directory.to_owned(),
             port,
         };
@@ -121,64 +121,12 @@ impl Machine {
 
     /// Returns those who want to write here.
     pub fn turns(&self) -> Arc<Turns> {
-        Arc::clone(&self.turns)
+        Arc::clone(&self.database.turns)
     }
 
-    /// Replaces the staged pages and these.
-    fn change(&mut self, index: u64, checksum: u64, pages: &[Page]) -> Result<(), PagesError> {
-        let stamp = Stamp { index, checksum };
-        // After a restart, the database has it already.
-        if index > self.newest {
-            let all = || self.staged.pages().chain(pages.iter().cloned().map(Ok));
-            self.turns.take_over(&self.connection)?;
-            assert!(
-                checksum_with(&self.connection, all())? == checksum,
-                "the database is no longer the same as on other replicas; remove this replica's data, and replace it"
-            );
-            write(&self.connection, all(), stamp)?;
-            self.commit_pages()?;
-        }
-        self.stamp = stamp;
-        Ok(())
-    }
-
-    fn commit_pages(&self) -> rusqlite::Result<()> {
-        self.connection.execute_batch("COMMIT")?;
-        // SQLite doesn't know that pages in its memory mean something else now.
-        self.connection.release_memory()
-    }
-
-    fn replace_all(&mut self, snapshot: &mut dyn Read) -> Result<(), PagesError> {
-        let header = Header::read(snapshot)?;
-        self.turns.take_over(&self.connection)?;
-        let mut checksum = 0_u64;
-        let pages = numbers(1..=header.count).map(|number| {
-            let mut content = vec![0; PAGE_BYTES];
-            snapshot.read_exact(&mut content)?;
-            let page = Page::new(number, content);
-            checksum = checksum.wrapping_add(page.hash());
-            Ok(page)
-        });
-        let written = write(&self.connection, pages, header.stamp);
-        if written.is_err() || checksum != header.stamp.checksum {
-            self.connection.execute_batch("ROLLBACK")?;
-            written?;
-            return Err(io::Error::other("the snapshot is damaged: its checksum is wrong").into());
-        }
-        self.commit_pages()?;
-        self.staged.restore(header.staged, snapshot)?;
-        (self.stamp, self.newest) = (header.stamp, header.stamp.index);
-        self.is_flush_due = true;
-        Ok(())
-    }
-
-    /// Returns whether the change was made.
-    fn carry_out(&mut self, index: u64, command: Command) -> Result<bool, PagesError> {
+    fn carry_out(&mut self, index: u64, command: Command) -> Result<Outcome, PagesError> {
         let (base, checksum, staged, pages) = match command {
-            Command::Stage(progress, pages) => {
-                self.staged.add(progress, &pages)?;
-                return Ok(true);
-            }
+            Command::Stage(progress, pages) => return self.stage(progress, &pages),
             Command::Change {
                 base,
                 checksum,
@@ -188,20 +136,65 @@ impl Machine {
         };
         let is_small = staged == Progress::default();
         if base != self.stamp.index || !is_small && staged != self.staged.progress {
-            return Ok(false);
+            return Ok(Outcome::Conflict);
         }
         if is_small {
             // A large change that is on its way builds on what was before this one, and will be refused.
             self.staged.clear();
         }
-        self.change(index, checksum, &pages)?;
+        let stamp = Stamp { index, checksum };
+        let outcome = self.change(stamp, &pages)?;
+        if outcome == Outcome::Made {
+            self.stamp = stamp;
+        }
         self.staged.clear();
-        Ok(true)
+        Ok(outcome)
+    }
+
+    fn stage(&mut self, progress: Progress, pages: &[Page]) -> Result<Outcome, PagesError> {
+        let is_wrong = |page: &Page| page.check().is_err();
+        if progress.change == 0 || pages.is_empty() || pages.iter().any(is_wrong) {
+            return Ok(Outcome::Invalid);
+        }
+        self.staged.add(progress, pages)?;
+        Ok(Outcome::Made)
+    }
+
+    /// Replaces the staged pages and these.
+    fn change(&mut self, stamp: Stamp, pages: &[Page]) -> Result<Outcome, PagesError> {
+        // After a restart, the database is ahead of the log, and can't judge an older change again. So a file notes each refusal.
+        let refusal = format!("refused-{}", stamp.index);
+        if stamp.index <= self.database.stamp.index {
+            return Ok(match self.directory.join(refusal).try_exists()? {
+                true => Outcome::Invalid,
+                false => Outcome::Made,
+            });
+        }
+        let all = || self.staged.pages().chain(pages.iter().cloned().map(Ok));
+        match self.database.change(all, stamp) {
+            Err(PagesError::Invalid(reason)) => {
+                eprintln!("the change at index {} is refused: {reason}", stamp.index);
+                write_whole(&self.directory, &refusal, reason.as_bytes())?;
+                Ok(Outcome::Invalid)
+            }
+            changed => changed.map(|()| Outcome::Made),
+        }
+    }
+
+    fn replace_all(&mut self, snapshot: &mut dyn Read) -> Result<(), PagesError> {
+        let header = Header::read(snapshot)?;
+        self.database
+            .restore(snapshot, header.count, header.stamp)?;
+        self.staged.restore(header.staged, snapshot)?;
+        self.stamp = header.stamp;
+        self.is_flush_due = true;
+        Ok(())
     }
 
     /// Flushes everything, and notes that a restart begins here.
     fn flush(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         self.frames.flush()?;
+        self.staged.flush()?;
         self.flushed = Flushed {
             position: (upto.index, upto.term),
             library: library.0.to_vec(),
@@ -209,27 +202,22 @@ impl Machine {
             staged: self.staged.progress,
         };
         let bytes = postcard::to_stdvec(&self.flushed).map_err(io::Error::other)?;
-        let new = self.directory.join("position.new");
-        let mut file = File::create(&new)?;
-        file.write_all(&bytes)?;
-        file.sync_all()?;
-        fs::rename(new, self.directory.join(POSITION))?;
-        File::open(&self.directory)?.sync_all()?;
-        self.staged.flush()
+        write_whole(&self.directory, POSITION, &bytes)?;
+        self.staged.remove_earlier()
     }
 }
 
 impl StateMachine for Machine {
-    /// Whether the change was made.
-    type Response = bool;
+    type Response = Outcome;
     type Snapshot = Whole;
 
-    fn apply(&mut self, entry: Entry<'_>) -> bool {
+    fn apply(&mut self, entry: Entry<'_>) -> Outcome {
         let Ok(command) = postcard::from_bytes(entry.command) else {
-            return false;
+            return Outcome::Invalid;
         };
         match self.carry_out(entry.position.index, command) {
-            Ok(is_made) => is_made,
+            Ok(outcome) => outcome,
+            // The fault is in this replica's files or disk. The others go on.
             Err(error) => panic!("this replica can't change its database: {error}"),
         }
     }
@@ -262,46 +250,13 @@ impl StateMachine for Machine {
         self.port.to_string().into()
     }
 
-    fn response_codec() -> Option<ResponseCodec<bool>> {
-        Some(ResponseCodec::new())
+    fn response_codec() -> Option<ResponseCodec<Outcome>> {
+        let encode = |outcome: &Outcome| postcard::to_stdvec(outcome).expect("it is a byte").into();
+        let decode = |bytes: Bytes| postcard::from_bytes(&bytes).ok();
+        Some(ResponseCodec::with(encode, decode))
     }
 
     fn digest(&self) -> Option<u64> {
         Some(self.stamp.checksum)
     }
-}
-
-/// Opens the connection that commits.
-fn connect(path: &Path) -> Result<Connection, PagesError> {
-    let connection = Connection::open(path)?;
-    connection.execute_batch("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL")?;
-    // This lets SQLite make the files beside it.
-    connection.execute_batch("BEGIN IMMEDIATE; COMMIT")?;
-    if connection.prepare("SELECT * FROM sqlite_dbpage").is_err() {
-        let text = "SQLite was built without the settings of `apps/.cargo/config.toml`: build this program in the folder `apps`";
-        return Err(io::Error::other(text).into());
-    }
-    Ok(connection)
-}
-
-/// Gives a new database its checksum.
-fn stamp_first(connection: &Connection) -> Result<(), PagesError> {
-    if count(connection)? > 1 {
-        let text =
-            format!("the file `{POSITION}` is missing beside the database: replace this replica");
-        return Err(io::Error::other(text).into());
-    }
-    let first = Page::read(connection, 1)?;
-    let stamp = Stamp {
-        index: 0,
-        checksum: first.map_or(0, |page| page.hash()),
-    };
-    connection.execute_batch("BEGIN IMMEDIATE")?;
-    write(connection, [], stamp)?;
-    Ok(connection.execute_batch("COMMIT")?)
-}
-
-/// The path of the database in a replica's directory.
-pub fn database(directory: &Path) -> PathBuf {
-    directory.join("database.sqlite")
 }

@@ -1,12 +1,19 @@
 //! SQLite on several machines, for all clients of libSQL.
 
+mod bodies;
 mod change;
 mod client;
+mod connections;
+mod database;
+mod directory;
 mod failure;
 mod file;
 mod frames;
+mod header;
 mod hrana;
 mod http;
+#[cfg(test)]
+mod http_tests;
 mod leader;
 mod machine;
 mod pages;
@@ -19,18 +26,18 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod turns;
+mod upload;
+#[cfg(test)]
+mod upload_tests;
 mod value;
 mod view;
 
 use std::error::Error;
-use std::io;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use apps_group::{Port, ReplaceOptions, ReplicaOptions, ThreeOptions};
+use apps_group::{Port, ReplaceOptions, ReplicaOptions, ThreeOptions, WebOptions};
 use clap::Parser;
-use tokio::net::TcpStream;
 use tokio::runtime;
 
 use crate::service::Service;
@@ -56,6 +63,8 @@ enum Options {
 struct ServeOptions {
     #[command(flatten)]
     replica: ReplicaOptions,
+    #[command(flatten)]
+    web: WebOptions,
     /// A file with the token that clients must give as `authToken`. All replicas need the same
     #[arg(long)]
     token_file: Option<PathBuf>,
@@ -88,28 +97,6 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let address = listener.local_addr()?;
     let service = Service::start(&options.replica, address.port())?;
     apps_group::end_process_with(service.replica.watch_status());
-    let clients = Clients {
-        port: Port::new(listener)?,
-        address,
-    };
-    Ok(axum::serve(clients, http::pages(service, token)).await?)
-}
-
-/// The connections of clients.
-struct Clients {
-    port: Port,
-    address: SocketAddr,
-}
-
-impl axum::serve::Listener for Clients {
-    type Io = TcpStream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (TcpStream, SocketAddr) {
-        self.port.accept().await
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.address)
-    }
+    let pages = options.web.guard(http::pages(service, token), address);
+    connections::serve(Port::new(listener)?, pages).await
 }

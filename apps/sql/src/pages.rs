@@ -2,6 +2,7 @@
 
 use std::io;
 use std::ops::{Range, RangeInclusive};
+use std::path::Path;
 
 use bytes::Bytes;
 use rusqlite::{Connection, OptionalExtension, params};
@@ -9,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::header::{self, Field};
+
 /// The length of a page.
 pub const PAGE_BYTES: usize = 4096;
 /// SQLite locks the bytes of this page, and stores nothing there.
-const LOCK_PAGE: u32 = (1 << 30) / PAGE_BYTES as u32 + 1;
-/// The bytes of the first page that say how many there are.
-const COUNT: Range<usize> = 28..32;
+pub const LOCK_PAGE: u32 = (1 << 30) / PAGE_BYTES as u32 + 1;
 /// The bytes of the first page that have its [`Stamp`].
 const STAMP: Range<usize> = 72..88;
 
@@ -45,6 +46,14 @@ pub enum PagesError {
     /// A file has failed.
     #[error("{0}")]
     File(#[from] io::Error),
+    /// The pages of a command are wrong. Every replica finds that.
+    #[error("the change is invalid, and was not made: {0}")]
+    Invalid(&'static str),
+    /// The files of this replica are wrong.
+    #[error(
+        "the database is no longer the same as on other replicas; remove this replica's data, and replace it"
+    )]
+    Damaged,
 }
 
 impl Page {
@@ -71,6 +80,24 @@ impl Page {
         Ok(page.map(|content| Self::new(number, content)))
     }
 
+    /// Checks a page that has come in a command.
+    ///
+    /// # Errors
+    /// If no database of a replica can have it.
+    pub fn check(&self) -> Result<(), PagesError> {
+        if self.content.len() != PAGE_BYTES {
+            return Err(PagesError::Invalid("a page has a wrong length"));
+        }
+        match self.number {
+            0 | LOCK_PAGE => Err(PagesError::Invalid("a page has a wrong number")),
+            1 if *self != Self::new(1, self.content.to_vec()) => {
+                Err(PagesError::Invalid("the first page has a stamp"))
+            }
+            1 => header::check(&self.content).map_err(PagesError::Invalid),
+            _ => Ok(()),
+        }
+    }
+
     /// Its part of the checksum.
     pub fn hash(&self) -> u64 {
         xxh3_64_with_seed(&self.content, self.number.into())
@@ -92,6 +119,17 @@ impl Stamp {
             checksum: number(STAMP.start + 8),
         })
     }
+}
+
+/// Opens a database for its pages. The connection works whatever they contain.
+///
+/// # Errors
+/// Those of SQLite.
+pub fn open(path: &Path) -> rusqlite::Result<Connection> {
+    let connection = Connection::open(path)?;
+    // SQLite would otherwise refuse all statements if it can't parse the schema.
+    connection.execute_batch("PRAGMA writable_schema = ON")?;
+    Ok(connection)
 }
 
 /// Returns how many pages there are in the state that this connection sees.
@@ -124,7 +162,7 @@ pub fn checksum_with(
     for page in pages {
         let page = page?;
         if page.number == 1 {
-            after = u32::from_be_bytes(page.content[COUNT].try_into().expect("four bytes"));
+            after = Field::Count.get(&page.content);
         }
         checksum = checksum
             .wrapping_sub(old(page.number)?)
@@ -136,7 +174,7 @@ pub fn checksum_with(
     Ok(checksum)
 }
 
-/// Replaces pages, as the last part of a transaction.
+/// Replaces pages, as the last part of a transaction. Returns whether texts have another encoding now.
 ///
 /// # Errors
 /// Those of SQLite, and of the pages.
@@ -144,8 +182,9 @@ pub fn write(
     connection: &Connection,
     pages: impl IntoIterator<Item = Result<Page, PagesError>>,
     stamp: Stamp,
-) -> Result<(), PagesError> {
+) -> Result<bool, PagesError> {
     let mut first = read(connection, 1)?.unwrap_or_else(|| vec![0; PAGE_BYTES]);
+    let encoding = Field::Encoding.get(&first);
     let write = "INSERT INTO sqlite_dbpage (pgno, data) VALUES (?, ?)";
     let mut write = connection.prepare_cached(write)?;
     for page in pages {
@@ -161,7 +200,7 @@ pub fn write(
     first[STAMP].copy_from_slice(&stamp);
     // With the first page, SQLite notices that tables may have changed, and reads the others. So it comes last.
     write.execute(params![1, first])?;
-    Ok(())
+    Ok(Field::Encoding.get(&first) != encoding)
 }
 
 fn read(connection: &Connection, number: u32) -> rusqlite::Result<Option<Vec<u8>>> {

@@ -13,9 +13,10 @@ use tokio::runtime::Handle;
 
 use crate::change::Change;
 use crate::client::{self, Watched};
+use crate::directory::database;
 use crate::failure::Failure;
 use crate::frames::Frames;
-use crate::machine::{Command, Machine, database};
+use crate::machine::{Command, Machine, Outcome};
 use crate::pages::Page;
 use crate::staged::Progress;
 use crate::turns::{Turn, Turns};
@@ -44,7 +45,6 @@ impl Service {
     /// # Errors
     /// If it can't start.
     pub fn start(options: &ReplicaOptions, port: u16) -> Result<Arc<Self>, Box<dyn Error>> {
-        std::fs::create_dir_all(&options.data_dir)?;
         let machine = Machine::open(&options.data_dir, port)?;
         Ok(Arc::new(Self {
             directory: options.data_dir.clone(),
@@ -130,18 +130,22 @@ impl Service {
 
     fn finish(&self, change: &Command) -> Result<(), Failure> {
         match self.propose(change)? {
-            true => {
+            Outcome::Made => {
                 self.commits.fetch_add(1, Ordering::Relaxed);
                 Ok(())
             }
-            false => {
+            Outcome::Conflict => {
                 self.conflicts.fetch_add(1, Ordering::Relaxed);
                 Err(Failure::busy("another transaction was committed first"))
+            }
+            Outcome::Invalid => {
+                let text = "all replicas have refused the change as invalid, and their output says why; nothing was committed";
+                Err(Failure::new("SQLITE_CORRUPT", text))
             }
         }
     }
 
-    fn propose(&self, command: &Command) -> Result<bool, ProposeError> {
+    fn propose(&self, command: &Command) -> Result<Outcome, ProposeError> {
         let proposed = self.replica.propose_once(command.to_bytes(), PATIENCE);
         Ok(proposed.wait()?.response)
     }

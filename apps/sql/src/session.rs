@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use rusqlite::{Batch, Connection};
+use rusqlite::{Batch, Connection, MAIN_DB, Statement, TransactionState};
 
 use crate::change::{self, take};
-use crate::client::{Kind, Prepared, Watched};
+use crate::client::{Caller, Kind, Prepared, Watched};
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::turns::{Turn, lock};
@@ -18,6 +18,8 @@ pub struct Session {
     watched: Arc<Watched>,
     /// Texts that the client has stored under a number.
     pub texts: HashMap<i32, String>,
+    /// The bytes of all rows in the answer to the current call.
+    pub answer_bytes: usize,
     transaction: Option<Transaction>,
     /// It reads what this replica has, and may miss what others have committed.
     is_stale: bool,
@@ -27,8 +29,6 @@ pub struct Session {
 #[derive(Default)]
 struct Transaction {
     is_read_only: bool,
-    /// From its first read on, it sees one state.
-    has_read: bool,
     writes: Option<Writes>,
 }
 
@@ -54,9 +54,21 @@ impl Session {
             connection: Arc::new(Mutex::new(connection)),
             watched,
             texts: HashMap::new(),
+            answer_bytes: 0,
             transaction: None,
             is_stale,
         })
+    }
+
+    /// Begins a call. Its statements end when its caller leaves.
+    pub fn begin_call(&mut self, caller: Caller) {
+        self.watched.work_for(caller);
+        self.answer_bytes = 0;
+    }
+
+    /// Returns whether nobody waits for the answer to the current call.
+    pub fn has_caller_left(&self) -> bool {
+        self.watched.has_caller_left()
     }
 
     /// Returns whether the client has begun no transaction.
@@ -84,7 +96,7 @@ impl Session {
         let connection = Arc::clone(&self.connection);
         let connection = lock(&connection);
         let prepare = || connection.prepare(sql).map(Some);
-        let prepared = self.watched.prepare(&connection, prepare)?;
+        let prepared = self.prepare(&connection, prepare)?;
         let result = self.carry_out(prepared.expect("there is one"), run);
         let result = result.map_err(|failure| self.watched.explain(failure));
         if let Some(transaction) = self.transaction.as_mut().filter(|_| result.is_ok()) {
@@ -102,7 +114,7 @@ impl Session {
         let connection = Arc::clone(&self.connection);
         let connection = lock(&connection);
         let (mut batch, watched) = (Batch::new(&connection, sql), Arc::clone(&self.watched));
-        while let Some(prepared) = watched.prepare(&connection, || batch.next())? {
+        while let Some(prepared) = self.prepare(&connection, || batch.next())? {
             self.carry_out(prepared, &mut |prepared| {
                 let mut rows = prepared.statement.raw_query();
                 while rows.next()?.is_some() {}
@@ -120,11 +132,11 @@ impl Session {
     pub fn describe<T>(
         &self,
         sql: &str,
-        look: impl FnOnce(&rusqlite::Statement<'_>) -> T,
+        look: impl FnOnce(&Statement<'_>) -> T,
     ) -> Result<T, Failure> {
         let connection = lock(&self.connection);
         let prepare = || connection.prepare(sql).map(Some);
-        let prepared = self.watched.prepare(&connection, prepare)?;
+        let prepared = self.prepare(&connection, prepare)?;
         Ok(look(&prepared.expect("there is one").statement))
     }
 
@@ -140,6 +152,48 @@ impl Session {
         }
     }
 
+    /// Returns whether the client's transaction was taken back, and the client hasn't ended it yet.
+    fn is_lost(&self, connection: &Connection) -> bool {
+        self.transaction.is_some() && connection.is_autocommit()
+    }
+
+    /// Prepares a statement for the state that it will see.
+    fn prepare<'a>(
+        &self,
+        connection: &'a Connection,
+        prepare: impl FnOnce() -> rusqlite::Result<Option<Statement<'a>>>,
+    ) -> Result<Option<Prepared<'a>>, Failure> {
+        if self.has_caller_left() {
+            return Err(Failure::new("SQLITE_INTERRUPT", "the client has left"));
+        }
+        if self.is_lost(connection) {
+            // The statement may name a table that was taken back with the transaction.
+            let prepared = self.watched.prepare(connection, prepare);
+            return prepared.map_err(|_| Failure::turn_lost());
+        }
+        let caught_up = self.catch_up(connection);
+        match self.watched.prepare(connection, prepare) {
+            // The end of a text and the end of a transaction need no leader.
+            Ok(None) => Ok(None),
+            Ok(Some(prepared)) if matches!(prepared.seen.kind, Kind::Commit | Kind::RollBack) => {
+                Ok(Some(prepared))
+            }
+            prepared => caught_up.and(prepared),
+        }
+    }
+
+    /// Lets the connection see all that was committed before, unless its transaction has read already.
+    fn catch_up(&self, connection: &Connection) -> Result<(), Failure> {
+        if connection.transaction_state(Some(MAIN_DB))? != TransactionState::None {
+            return Ok(());
+        }
+        if !self.is_stale {
+            self.service.catch_up()?;
+        }
+        // SQLite prepares statements with the schema that it has read last. This makes it forget that schema, and begins no read.
+        Ok(connection.execute_batch("PRAGMA writable_schema = RESET")?)
+    }
+
     fn carry_out<T: Default>(
         &mut self,
         mut prepared: Prepared<'_>,
@@ -147,7 +201,7 @@ impl Session {
     ) -> Result<T, Failure> {
         let (connection, kind) = (prepared.connection, prepared.seen.kind);
         let writes = !prepared.statement.readonly();
-        let is_lost = self.transaction.is_some() && connection.is_autocommit();
+        let is_lost = self.is_lost(connection);
         let watched = Arc::clone(&self.watched);
         let mut run = || watched.for_client(|| run(&mut prepared));
         match kind {
@@ -163,8 +217,6 @@ impl Session {
             Kind::Begin if self.transaction.is_none() => {
                 let mut transaction = Transaction::default();
                 if writes {
-                    self.catch_up()?;
-                    transaction.has_read = true;
                     transaction.writes = Some(self.begin_to_write(connection)?);
                 } else {
                     run()?;
@@ -198,16 +250,12 @@ impl Session {
         writes: bool,
         run: &mut dyn FnMut() -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        if !self.transaction.as_ref().is_some_and(|it| it.has_read) {
-            self.catch_up()?;
-        }
         let Some(transaction) = &mut self.transaction else {
             return match writes {
                 true => self.write_alone(connection, run),
                 false => run(),
             };
         };
-        transaction.has_read = true;
         if writes && transaction.is_read_only {
             let text = "the transaction was begun as READONLY";
             return Err(Failure::new("SQLITE_READONLY", text));
@@ -219,11 +267,16 @@ impl Session {
             }
         }
         let result = run();
-        match connection.is_autocommit() {
-            // Some errors take the whole transaction back, and so does the replica when it needs the database.
-            true => Err(result.err().unwrap_or_else(Failure::turn_lost)),
-            false => result,
+        if !connection.is_autocommit() {
+            return result;
         }
+        // Some errors take the whole transaction back, and so does the replica when it needs the database.
+        let failure = result.err().unwrap_or_else(Failure::turn_lost);
+        if failure.is_conflict {
+            // The client has asked for it with `OR ROLLBACK`, and goes on without a transaction, as in SQLite.
+            self.transaction = None;
+        }
+        Err(failure)
     }
 
     /// A statement without a transaction is one by itself.
@@ -239,17 +292,14 @@ impl Session {
         }
         match result {
             Ok(result) => self.commit(connection, writes).map(|()| result),
+            // `OR FAIL` keeps the rows before the failing one.
+            Err(failure) if failure.is_conflict => {
+                self.commit(connection, writes).and(Err(failure))
+            }
             Err(failure) => {
                 connection.execute_batch("ROLLBACK")?;
                 Err(failure)
             }
-        }
-    }
-
-    fn catch_up(&self) -> Result<(), Failure> {
-        match self.is_stale {
-            true => Ok(()),
-            false => self.service.catch_up(),
         }
     }
 

@@ -1,29 +1,37 @@
 //! Transactions that end badly, and their clients, at a group of one replica.
 
 use std::net::TcpListener;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
 
 use apps_group::ReplicaOptions;
-use axum::body::Body;
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
+use rusqlite::Connection;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tower::ServiceExt;
 
+use crate::change::{begin, take};
 use crate::failure::Failure;
 use crate::http::pages;
+use crate::machine::Command;
 use crate::service::Service;
 use crate::session::Session;
+use crate::staged::Progress;
 
-struct Database {
-    service: Arc<Service>,
-    runtime: Runtime,
+/// A group of one replica. It has the table `t (x)`.
+pub struct Database {
+    pub service: Arc<Service>,
+    pub runtime: Runtime,
     _dir: TempDir,
 }
 
 impl Database {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let runtime = Runtime::new().expect("it starts");
         let options = ReplicaOptions {
@@ -46,13 +54,41 @@ impl Database {
         database
     }
 
-    fn session(&self) -> Session {
+    pub fn session(&self) -> Session {
         Session::new(Arc::clone(&self.service), false).expect("it opens")
     }
 
-    fn rows(&self) -> Vec<i64> {
+    pub fn rows(&self) -> Vec<i64> {
         ask(&mut self.session(), "SELECT x FROM t ORDER BY x").expect("they are read")
     }
+
+    /// Returns the status and the body of the answer.
+    pub fn send(&self, method: &str, path: &str, body: impl Into<Body>) -> (u16, Bytes) {
+        let request = Request::builder().method(method).uri(path);
+        let request = request.body(body.into()).expect("it is a request");
+        self.runtime.block_on(async {
+            let pages = pages(Arc::clone(&self.service), None);
+            let answer = pages.oneshot(request).await.expect("there is an answer");
+            let status = answer.status().as_u16();
+            let body = to_bytes(answer.into_body(), usize::MAX).await;
+            (status, body.expect("it is whole"))
+        })
+    }
+
+    /// Sends statements in one call, and returns the result or the error of each.
+    pub fn call(&self, statements: &[&str]) -> Vec<Value> {
+        let (_, answer) = self.send("POST", "/v2/pipeline", pipeline(statements));
+        let answer: Value = serde_json::from_slice(&answer).expect("it is JSON");
+        let results = answer["results"].as_array().expect("it has results");
+        let inner = |it: &Value| it.get("error").unwrap_or(&it["response"]["result"]).clone();
+        results.iter().map(inner).collect()
+    }
+}
+
+/// Returns the body of a call with these statements.
+pub fn pipeline(statements: &[&str]) -> String {
+    let execute = |sql| json!({ "type": "execute", "stmt": { "sql": sql } });
+    json!({ "requests": Vec::from_iter(statements.iter().map(execute)) }).to_string()
 }
 
 fn free_address() -> String {
@@ -61,7 +97,7 @@ fn free_address() -> String {
 }
 
 /// Returns the first column.
-fn ask(session: &mut Session, sql: &str) -> Result<Vec<i64>, Failure> {
+pub fn ask(session: &mut Session, sql: &str) -> Result<Vec<i64>, Failure> {
     session.execute(sql, &mut |prepared| {
         let (mut rows, mut found) = (Vec::new(), prepared.statement.raw_query());
         while let Some(row) = found.next()? {
@@ -71,7 +107,7 @@ fn ask(session: &mut Session, sql: &str) -> Result<Vec<i64>, Failure> {
     })
 }
 
-fn code(session: &mut Session, sql: &str) -> Option<&'static str> {
+pub fn code(session: &mut Session, sql: &str) -> Option<&'static str> {
     ask(session, sql).err().map(|failure| failure.code)
 }
 
@@ -170,4 +206,155 @@ fn without_the_token_nobody_gets_data() {
         assert_eq!([status(path, "secret"), status(path, "guess")], [200, 401]);
     }
     assert_eq!([status("/health", "guess"), status("/v2", "")], [200, 200]);
+}
+
+#[test]
+fn each_statement_of_a_migration_sees_the_schema_of_the_one_before() {
+    let database = Database::new();
+    let mut client = database.session();
+    for migration in [
+        "ALTER TABLE t ADD COLUMN y; INSERT INTO t VALUES (1, 2)",
+        "ALTER TABLE t RENAME COLUMN y TO z; ALTER TABLE t RENAME COLUMN z TO w",
+        "CREATE TABLE n (x); INSERT INTO n SELECT w FROM t; DROP TABLE t; ALTER TABLE n RENAME TO t",
+        "ALTER TABLE t ADD COLUMN y; BEGIN; UPDATE t SET (x, y) = (SELECT * FROM t); COMMIT",
+    ] {
+        assert_eq!(client.execute_all(migration), Ok(()), "{migration}");
+    }
+    assert_eq!(database.rows(), [2]);
+}
+
+#[test]
+fn answers_have_the_columns_and_indexes_of_the_newest_schema() {
+    let results = Database::new().call(&[
+        "ALTER TABLE t ADD COLUMN y",
+        "SELECT * FROM t",
+        "CREATE INDEX i ON t (y)",
+        "PRAGMA index_info(i)",
+    ]);
+    assert_eq!(results[1]["cols"][1]["name"], "y", "{results:?}");
+    assert_eq!(results[3]["rows"][0][2]["value"], "y", "{results:?}");
+}
+
+#[test]
+fn a_transaction_sees_the_schema_that_others_have_made_before_its_first_read() {
+    let database = Database::new();
+    let (mut client, mut other) = (database.session(), database.session());
+    assert_eq!(client.execute_all("SELECT * FROM t; BEGIN"), Ok(()));
+    assert_eq!(code(&mut other, "ALTER TABLE t ADD COLUMN y"), None);
+    // To read the schema is no read of the transaction, so another commit is no conflict.
+    assert_eq!(code(&mut client, "SAVEPOINT s"), None);
+    assert_eq!(code(&mut other, "INSERT INTO t VALUES (1, 0)"), None);
+    let written = client.execute_all("INSERT INTO t VALUES (2, 0); COMMIT");
+    assert_eq!(written, Ok(()));
+    assert_eq!(database.rows(), [1, 2]);
+}
+
+#[test]
+fn a_committed_table_is_found_before_the_replica_has_applied_it() {
+    let database = Database::new();
+    let service = &database.service;
+    let (client, _) = service.open().expect("it opens");
+    let before = begin(&client).expect("nobody else writes");
+    client.execute_batch("CREATE TABLE n (x)").expect("it runs");
+    let change = take(&client, service.frames(), before).expect("it is taken");
+    let change = change.expect("something has changed");
+    let command = Command::Change {
+        base: change.base,
+        checksum: change.checksum,
+        staged: Progress::default(),
+        pages: change.pages,
+    };
+    // This lock keeps the replica from applying.
+    let lock = Connection::open(service.directory.join("database.sqlite")).expect("it opens");
+    lock.execute_batch("BEGIN IMMEDIATE").expect("it locks");
+    let _proposed = service.replica.propose(command.to_bytes());
+    while service.replica.status().committed <= service.replica.status().applied {
+        thread::yield_now();
+    }
+    let (mut reader, describer) = (database.session(), database.session());
+    let (answers, answered) = mpsc::channel();
+    thread::scope(|scope| {
+        let sql = "SELECT x FROM n";
+        scope.spawn(|| answers.send(ask(&mut reader, sql).map(drop)));
+        scope.spawn(|| answers.send(describer.describe(sql, |_| ())));
+        // An answer that comes before the lock ends is a wrong one.
+        let early = answered.recv_timeout(Duration::from_millis(300));
+        drop(lock);
+        assert!(early.is_err(), "{early:?}");
+    });
+    assert_eq!(Vec::from_iter(answered.try_iter()), [Ok(()), Ok(())]);
+}
+
+#[test]
+fn a_failed_statement_keeps_the_rows_that_sqlite_keeps() {
+    let database = Database::new();
+    let plain = Connection::open_in_memory().expect("there is memory");
+    let mut client = database.session();
+    for sql in [
+        "CREATE TABLE u (x INTEGER UNIQUE) STRICT",
+        "CREATE TABLE s (x INTEGER) STRICT",
+        "INSERT OR FAIL INTO u VALUES (1), (2), (1), (3)",
+        "INSERT INTO u VALUES (4), (1)",
+        "INSERT OR ROLLBACK INTO u VALUES (5), (1)",
+        "INSERT INTO s VALUES (6), ('text')",
+        "BEGIN",
+        "INSERT INTO u VALUES (7)",
+        "INSERT OR ROLLBACK INTO u VALUES (1)",
+        "INSERT INTO u VALUES (8)",
+        "COMMIT",
+    ] {
+        let theirs = plain.execute_batch(sql).map_err(Failure::from);
+        assert_eq!(ask(&mut client, sql).map(drop), theirs, "{sql}");
+        assert_eq!(client.is_autocommit(), plain.is_autocommit(), "{sql}");
+    }
+    let all = "SELECT x FROM u UNION ALL SELECT x FROM s ORDER BY x";
+    assert_eq!(ask(&mut database.session(), all), Ok(vec![1, 2, 8]));
+}
+
+#[test]
+fn a_transaction_that_was_taken_back_does_not_blame_its_missing_table() {
+    let database = Database::new();
+    let mut client = database.session();
+    assert_eq!(client.execute_all("BEGIN; CREATE TABLE n (x)"), Ok(()));
+    client.give_up();
+    let inserted = code(&mut client, "INSERT INTO n VALUES (1)");
+    assert_eq!(inserted, Some("SQLITE_BUSY"));
+}
+
+#[test]
+fn only_a_statement_that_changes_rows_counts_them() {
+    let database = Database::new();
+    database.call(&[
+        "CREATE TABLE n (x)",
+        "CREATE VIEW v AS SELECT 1",
+        "CREATE VIRTUAL TABLE r USING rtree(id, a, b)",
+    ]);
+    for sql in [
+        "DROP TABLE n",
+        "DROP VIEW v",
+        "SELECT * FROM r",
+        "DROP TABLE r",
+    ] {
+        let results = database.call(&["INSERT INTO t VALUES (1), (2)", sql]);
+        let counts = [0, 1].map(|at| results[at]["affected_row_count"].as_u64());
+        assert_eq!(counts, [Some(2), Some(0)], "{sql}");
+    }
+}
+
+#[test]
+fn nothing_temporary_is_accepted() {
+    let database = Database::new();
+    for sql in [
+        "CREATE TEMP TABLE n (x)",
+        "CREATE TEMP VIEW v AS SELECT 1",
+        "CREATE TEMP TRIGGER g AFTER INSERT ON t BEGIN SELECT 1; END",
+        "CREATE TABLE temp.n (x)",
+        "CREATE TABLE \"TEMP\".n AS SELECT 1",
+        "CREATE VIEW temp.v AS SELECT 1",
+        "CREATE TRIGGER temp.g AFTER INSERT ON t BEGIN SELECT 1; END",
+        "CREATE VIRTUAL TABLE temp.f USING fts5(x)",
+    ] {
+        let refused = code(&mut database.session(), sql);
+        assert_eq!(refused, Some("SQLITE_AUTH"), "{sql}");
+    }
 }

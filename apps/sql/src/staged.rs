@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::directory::{STAGED, create};
 use crate::pages::{PAGE_BYTES, Page, PagesError};
 
-/// A page in the file, behind its number.
-const RECORD_BYTES: usize = 4 + PAGE_BYTES;
-const NAME: &str = "staged-";
+/// A page in the file, behind its number and its hash.
+const RECORD_BYTES: usize = 4 + 8 + PAGE_BYTES;
 
 /// How far a large change has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ impl Staged {
 
     fn path(&self) -> PathBuf {
         self.directory
-            .join(format!("{NAME}{:016x}", self.progress.change))
+            .join(format!("{STAGED}{:016x}", self.progress.change))
     }
 
     /// Adds pages of the change that has come so far. Those of another change are forgotten with its first ones.
@@ -63,13 +63,7 @@ impl Staged {
     pub fn add(&mut self, progress: Progress, pages: &[Page]) -> io::Result<()> {
         if progress.pages == 0 {
             self.progress = progress;
-            let file = File::options()
-                .create(true)
-                .truncate(true)
-                .read(true)
-                .write(true)
-                .open(self.path())?;
-            self.file = Some(Arc::new(file));
+            self.file = Some(Arc::new(create(&self.path())?));
         }
         // After a change that has begun anew, late parts can come.
         if let Some(file) = self.file.as_ref().filter(|_| self.progress == progress) {
@@ -80,7 +74,7 @@ impl Staged {
         Ok(())
     }
 
-    /// Forgets the pages. The file stays until [`flush`](Self::flush): after a restart it may be needed again.
+    /// Forgets the pages. The file stays until [`remove_earlier`](Self::remove_earlier): after a restart it may be needed again.
     pub fn clear(&mut self) {
         self.progress = Progress::default();
         self.file = None;
@@ -92,23 +86,28 @@ impl Staged {
             (0..u64::from(self.progress.pages)).map(move |at| {
                 let mut record = vec![0; RECORD_BYTES];
                 file.read_exact_at(&mut record, at * RECORD_BYTES as u64)?;
-                Ok(page(&record))
+                page(&record)
             })
         })
     }
 
-    /// Flushes the pages to the disk, and removes the files of earlier changes.
+    /// Flushes the pages to the disk.
     ///
     /// # Errors
     /// Those of the disk.
     pub fn flush(&self) -> io::Result<()> {
-        if let Some(file) = &self.file {
-            file.sync_data()?;
-        }
+        self.file.as_deref().map_or(Ok(()), File::sync_data)
+    }
+
+    /// Removes the files of earlier changes.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn remove_earlier(&self) -> io::Result<()> {
         for file in fs::read_dir(&self.directory)? {
             let path = file?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if name.starts_with(NAME) && (self.file.is_none() || path != self.path()) {
+            if name.starts_with(STAGED) && (self.file.is_none() || path != self.path()) {
                 fs::remove_file(&path)?;
             }
         }
@@ -139,7 +138,7 @@ impl Staged {
         let mut bytes = [0; RECORD_BYTES];
         while next != progress {
             from.read_exact(&mut bytes)?;
-            self.add(next, &[page(&bytes)])?;
+            self.add(next, &[page(&bytes).map_err(io::Error::other)?])?;
             next.pages += 1;
         }
         Ok(())
@@ -147,11 +146,18 @@ impl Staged {
 }
 
 fn record(page: &Page) -> Vec<u8> {
-    [&page.number.to_le_bytes(), &page.content[..]].concat()
+    let (number, hash) = (page.number.to_le_bytes(), page.hash().to_le_bytes());
+    [&number[..], &hash, &page.content].concat()
 }
 
-fn page(record: &[u8]) -> Page {
-    let (number, content) = record.split_at(4);
+/// Without the hash, damage to this file would look like an invalid change, and only this replica would refuse it.
+fn page(record: &[u8]) -> Result<Page, PagesError> {
+    let (number, rest) = record.split_at(4);
+    let (hash, content) = rest.split_at(8);
     let number = u32::from_le_bytes(number.try_into().expect("four bytes"));
-    Page::new(number, content.to_vec())
+    let page = Page::new(number, content.to_vec());
+    match page.hash().to_le_bytes() == hash {
+        true => Ok(page),
+        false => Err(PagesError::Damaged),
+    }
 }

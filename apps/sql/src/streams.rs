@@ -18,8 +18,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The sessions that wait for their clients, by their batons.
-#[derive(Default)]
 pub struct Streams {
+    count_max: usize,
     waiting: Mutex<HashMap<String, Waiting>>,
 }
 
@@ -29,6 +29,14 @@ struct Waiting {
 }
 
 impl Streams {
+    /// Creates a place for at most `count_max` sessions.
+    pub fn new(count_max: usize) -> Self {
+        Self {
+            count_max,
+            waiting: Mutex::default(),
+        }
+    }
+
     /// Ends those in time that wait for too long.
     pub async fn watch(self: Arc<Self>) {
         let mut ticks = interval(INTERVAL);
@@ -55,21 +63,25 @@ impl Streams {
     pub fn take(&self, baton: &str) -> Result<Session, Failure> {
         let waiting = lock(&self.waiting).remove(baton);
         let waiting = waiting.ok_or_else(|| {
-            let text = "the stream has ended, as its client was away for too long or another replica leads now; \
+            let text = "the stream has ended, as its client was away for too long, too many were open, or another replica leads now; \
                         what it had not committed was taken back";
             Failure::new("STREAM_EXPIRED", text)
         })?;
         Ok(waiting.session)
     }
 
-    /// Keeps a session, and returns its next baton. Without a transaction or stored texts, there is nothing to keep.
+    /// Keeps a session, and returns its next baton. Without a transaction or stored texts, or without a caller, there is nothing to keep.
     pub fn put(&self, session: Session) -> Option<String> {
-        if session.is_autocommit() && session.texts.is_empty() {
+        if session.is_autocommit() && session.texts.is_empty() || session.has_caller_left() {
             return None;
         }
         let baton = format!("{:032x}", rand::random::<u128>());
         let since = Instant::now();
-        lock(&self.waiting).insert(baton.clone(), Waiting { session, since });
+        let mut waiting = lock(&self.waiting);
+        // Without room, the session ends. Its client still gets a baton, or it would send the rest of its transaction to a new session.
+        if waiting.len() < self.count_max {
+            waiting.insert(baton.clone(), Waiting { session, since });
+        }
         Some(baton)
     }
 }

@@ -1,5 +1,8 @@
 //! All replicas have the changes that a client makes at one of them.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use little_raft::state_machine::LibraryState;
@@ -10,9 +13,10 @@ use tempfile::TempDir;
 
 use crate::change::{Change, begin, take};
 use crate::client;
+use crate::directory::database;
 use crate::frames::Frames;
-use crate::machine::{Command, Machine, database};
-use crate::pages::PagesError;
+use crate::machine::{Command, Machine, Outcome};
+use crate::pages::{PAGE_BYTES, Page, PagesError, checksum_with};
 use crate::staged::Progress;
 
 /// A replica's machine, with its directory.
@@ -34,10 +38,14 @@ impl Replica {
     }
 
     fn apply(&mut self, command: &Command) -> bool {
+        self.apply_bytes(command.to_bytes())
+    }
+
+    fn apply_bytes(&mut self, command: Vec<u8>) -> bool {
         self.index += 1;
         let position = Position::new(self.index, 1);
-        let bytes = Bytes::from(command.to_bytes());
-        let is_made = self.machine.apply(Entry::new(position, 0, &bytes));
+        let bytes = Bytes::from(command);
+        let is_made = self.machine.apply(Entry::new(position, 0, &bytes)) == Outcome::Made;
         let committed = self.machine.commit(position, &LibraryState::default());
         committed.expect("it is written");
         is_made
@@ -93,7 +101,7 @@ fn small(change: Change) -> Command {
 }
 
 /// Returns all rows of all tables.
-fn dump(connection: &Connection) -> Vec<String> {
+pub fn dump(connection: &Connection) -> Vec<String> {
     let rows = |sql: &str| -> Vec<Vec<Value>> {
         let mut select = connection.prepare(sql).expect(sql);
         let columns = select.column_count();
@@ -340,11 +348,168 @@ fn a_database_without_its_position_is_refused() {
     let mut replica = Replica::new();
     let change = small(replica.write("CREATE TABLE a (x)"));
     replica.apply(&change);
-    std::fs::remove_file(replica.dir.path().join("position")).expect("it is there");
+    fs::remove_file(replica.dir.path().join("position")).expect("it is there");
     let opened = Machine::open(replica.dir.path(), 0).map(drop);
     let error = opened.expect_err("it has lost its place in the log");
     assert!(
         error.to_string().contains("replace this replica"),
         "{error}"
     );
+}
+
+/// Returns commands that differ from a right change in one thing each.
+fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Command> {
+    let page = |number, bytes| Page {
+        number,
+        content: vec![7; bytes].into(),
+    };
+    let first = |offset: usize, byte| {
+        let mut content = right.pages[0].content.to_vec();
+        content[offset] = byte;
+        Page {
+            number: 1,
+            content: content.into(),
+        }
+    };
+    let mut commands = Vec::new();
+    let mut wrong = vec![page(1, 10), page(2, 0), page(2, PAGE_BYTES + 1)];
+    wrong.extend([0, 1, 99, u32::MAX].map(|number| page(number, PAGE_BYTES)));
+    // The magic, page size, versions, fractions, count, schema format, auto_vacuum, encoding and stamp.
+    wrong.extend([0, 16, 18, 19, 21, 28, 31, 47, 55, 59, 72].map(|offset| first(offset, 255)));
+    wrong.extend([first(31, 0), first(31, 1)]);
+    for page in wrong {
+        let mut change = right.clone();
+        change.pages.retain(|it| it.number != page.number);
+        change.pages.push(page.clone());
+        // The checksum fits wherever it can, so that it isn't the reason for the refusal.
+        if page.content.len() == PAGE_BYTES {
+            let pages = change.pages.iter().cloned().map(Ok);
+            change.checksum = checksum_with(&replica.client(), pages).expect("it is read");
+        }
+        commands.push(small(change));
+    }
+    let checksum = right.checksum ^ 1;
+    commands.push(small(Change {
+        checksum,
+        ..right.clone()
+    }));
+    let stage = |change, pages| Command::Stage(Progress { change, pages: 0 }, pages);
+    commands.extend([
+        stage(0, right.pages.clone()),
+        stage(1, vec![]),
+        stage(1, vec![page(2, 5)]),
+    ]);
+    commands
+}
+
+#[test]
+fn an_invalid_command_is_refused_also_after_a_restart() {
+    let mut replica = Replica::new();
+    let create = small(replica.write("CREATE TABLE a (x)"));
+    assert!(replica.apply(&create));
+    let right = replica.write("CREATE TABLE b (x); INSERT INTO a VALUES (1)");
+    let invalid = invalid_commands(&replica, &right);
+    let hear_the_rest = |replica: &mut Replica| {
+        let digest = replica.machine.digest();
+        for (number, command) in invalid.iter().enumerate() {
+            assert!(!replica.apply(command), "command {number}");
+        }
+        assert!(!replica.apply_bytes(vec![255; 3]));
+        assert_eq!(replica.machine.digest(), digest);
+        assert!(replica.apply(&small(right.clone())));
+        assert_eq!(replica.dump(), ["a: [[Integer(1)]]", "b: []"]);
+    };
+    hear_the_rest(&mut replica);
+    let mut replica = replica.restart(|_| {});
+    assert!(replica.apply(&create));
+    hear_the_rest(&mut replica);
+}
+
+#[test]
+fn pages_that_sqlite_cannot_parse_stop_no_replica() {
+    let mut replica = Replica::new();
+    let right = replica.write("CREATE TABLE a (x)");
+    let mut garbage = right.clone();
+    let mut first = garbage.pages[0].content.to_vec();
+    first[100..].fill(7);
+    garbage.pages[0].content = first.into();
+    let pages = garbage.pages.iter().cloned().map(Ok);
+    garbage.checksum = checksum_with(&replica.client(), pages).expect("it is read");
+    let garbage = small(garbage);
+    assert!(replica.apply(&garbage));
+
+    let mut replica = replica.restart(|_| {});
+    assert!(replica.apply(&garbage));
+    assert!(replica.machine.snapshot().is_ok());
+    // A backup can take their place.
+    assert!(replica.apply(&small(Change { base: 1, ..right })));
+    assert_eq!(replica.dump(), ["a: []"]);
+}
+
+#[test]
+fn a_replica_with_a_damaged_file_stops_instead_of_refusing() {
+    let mut replica = Replica::new();
+    assert!(replica.apply(&small(replica.write("CREATE TABLE a (x)"))));
+    let other = Connection::open(database(replica.dir.path())).expect("it is a file of SQLite");
+    other
+        .execute_batch("INSERT INTO a VALUES (1)")
+        .expect("it writes");
+    // The others refuse a change that builds on the damage. So this replica must not acknowledge it.
+    let change = small(replica.write("INSERT INTO a VALUES (2)"));
+    assert!(catch_unwind(AssertUnwindSafe(|| replica.apply(&change))).is_err());
+    drop(replica.machine);
+    let opened = Machine::open(replica.dir.path(), 0).map(drop);
+    let error = opened.expect_err("it is damaged").to_string();
+    assert!(error.contains("no longer the same"), "{error}");
+}
+
+#[test]
+fn a_replica_with_damaged_staged_pages_stops_instead_of_refusing() {
+    let mut replica = Replica::new();
+    let change = replica.write("CREATE TABLE a (x)");
+    let progress = |pages| Progress { change: 1, pages };
+    let last = Command::Change {
+        base: change.base,
+        checksum: change.checksum,
+        staged: progress(change.pages.len() as u32),
+        pages: Vec::new(),
+    };
+    assert!(replica.apply(&Command::Stage(progress(0), change.pages)));
+    let path = replica.dir.path().join("staged-0000000000000001");
+    let mut bytes = fs::read(&path).expect("it is there");
+    bytes[5_000] ^= 1;
+    fs::write(path, bytes).expect("it is written");
+    assert!(catch_unwind(AssertUnwindSafe(|| replica.apply(&last))).is_err());
+}
+
+#[test]
+fn only_the_owner_can_read_the_files() {
+    let files = |directory: &Path| {
+        let files = fs::read_dir(directory).expect("it is there");
+        Vec::from_iter(files.map(|file| file.expect("it is there").path()))
+    };
+    let stage_and_check = |replica: &mut Replica| {
+        let pages = replica.write("CREATE TABLE a (x)").pages;
+        assert!(replica.apply(&Command::Stage(
+            Progress {
+                change: 1,
+                pages: 0
+            },
+            pages
+        )));
+        let files = files(replica.dir.path());
+        assert_eq!(files.len(), 5, "{files:?}");
+        for file in files {
+            let mode = file.metadata().expect("it is there").permissions().mode();
+            assert_eq!(mode & 0o777, 0o600, "{}", file.display());
+        }
+    };
+    let mut replica = Replica::new();
+    stage_and_check(&mut replica);
+    stage_and_check(&mut replica.restart(|directory| {
+        fs::write(directory.join("upload-unfinished"), "").expect("it is written");
+        for file in files(directory) {
+            fs::set_permissions(file, Permissions::from_mode(0o644)).expect("it is ours");
+        }
+    }));
 }

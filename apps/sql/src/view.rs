@@ -7,8 +7,8 @@ use little_raft::Snapshot;
 use rusqlite::Connection;
 use serde::{Deserialize, Serialize};
 
-use crate::machine::database;
-use crate::pages::{Page, PagesError, Stamp, count, numbers};
+use crate::directory::database;
+use crate::pages::{self, Page, PagesError, Stamp, count, numbers};
 use crate::staged::{Progress, Staged};
 
 /// The beginning of a snapshot. All pages follow, and then the staged ones.
@@ -45,8 +45,10 @@ impl Header {
 /// The database as it was when this was opened.
 pub struct View {
     connection: Connection,
-    stamp: Stamp,
-    count: u32,
+    /// The last change.
+    pub stamp: Stamp,
+    /// The number of pages.
+    pub count: u32,
 }
 
 impl View {
@@ -55,7 +57,7 @@ impl View {
     /// # Errors
     /// Those of SQLite.
     pub fn open(directory: &Path) -> rusqlite::Result<Self> {
-        let connection = Connection::open(database(directory))?;
+        let connection = pages::open(&database(directory))?;
         // The first read decides what this connection sees from now on.
         connection.execute_batch("BEGIN")?;
         Ok(Self {
@@ -67,10 +69,16 @@ impl View {
 
     /// Returns all pages.
     pub fn pages(&self) -> impl Iterator<Item = Result<Page, PagesError>> + '_ {
-        numbers(1..=self.count).map(|number| {
-            let page = Page::read(&self.connection, number)?;
-            page.ok_or_else(|| io::Error::other(format!("page {number} is missing")).into())
-        })
+        numbers(1..=self.count).map(|number| self.page(number))
+    }
+
+    /// Returns one page.
+    ///
+    /// # Errors
+    /// If it is missing, and those of SQLite.
+    pub fn page(&self, number: u32) -> Result<Page, PagesError> {
+        let page = Page::read(&self.connection, number)?;
+        page.ok_or_else(|| io::Error::other(format!("page {number} is missing")).into())
     }
 }
 

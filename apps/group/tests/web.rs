@@ -1,0 +1,74 @@
+//! Web pages get no answer unless the operator has allowed them.
+
+use apps_group::WebOptions;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use axum::routing::get;
+use clap::Parser;
+use tower::ServiceExt;
+
+const LOOPBACK: &str = "127.0.0.1:80";
+const ALL: &str = "0.0.0.0:80";
+
+#[derive(Parser)]
+struct Options {
+    #[command(flatten)]
+    web: WebOptions,
+}
+
+async fn ask(listen: &str, flags: &str, host: &str, origin: Option<&str>) -> Response {
+    let options = Options::parse_from(format!("app {flags}").split_whitespace());
+    let pages = Router::new().route("/", get(|| async {}));
+    let pages = options
+        .web
+        .guard(pages, listen.parse().expect("an address"));
+    let mut request = Request::get("/").header("host", host);
+    if let Some(origin) = origin {
+        request = request.header("origin", origin);
+    }
+    let Ok(answer) = pages
+        .oneshot(request.body(Body::empty()).expect("it is a request"))
+        .await;
+    answer
+}
+
+#[tokio::test]
+async fn on_loopback_only_allowed_names_are_answered() {
+    for (listen, flags, host, status) in [
+        (LOOPBACK, "", "127.0.0.1:80", 200),
+        (LOOPBACK, "", "[::1]:80", 200),
+        (LOOPBACK, "", "LocalHost", 200),
+        (LOOPBACK, "", "evil.test:80", 403),
+        (LOOPBACK, "", "localhost.evil.test", 403),
+        ("[::1]:80", "", "127.0.0.1.evil.test", 403),
+        (LOOPBACK, "--allow-host a.test,db.test", "DB.test:443", 200),
+        (LOOPBACK, "--allow-host *", "db.test", 200),
+        (ALL, "", "db.test", 200),
+        (ALL, "--allow-host db.test", "evil.test", 403),
+    ] {
+        let answer = ask(listen, flags, host, None).await;
+        assert_eq!(answer.status(), status, "{listen} {flags} {host}");
+    }
+}
+
+#[tokio::test]
+async fn only_allowed_pages_are_answered() {
+    let allow = "--allow-origin https://app.test";
+    for (flags, host, origin, status) in [
+        ("", "10.0.0.1:80", "https://evil.test", 403),
+        ("", "10.0.0.1:80", "null", 403),
+        ("", "localhost:80", "http://localhost:81", 403),
+        ("", "evil.test:80", "http://evil.test:80", 403),
+        ("", "10.0.0.1:80", "http://10.0.0.1:80", 200),
+        (allow, "db.test", "https://app.test", 200),
+        (allow, "db.test", "http://app.test", 403),
+        ("--allow-origin *", "db.test", "https://any.test", 200),
+    ] {
+        let answer = ask(ALL, flags, host, Some(origin)).await;
+        assert_eq!(answer.status(), status, "{flags} {host} {origin}");
+        let may_read = answer.headers().contains_key("access-control-allow-origin");
+        assert_eq!(may_read, status == 200 && !flags.is_empty(), "{origin}");
+    }
+}

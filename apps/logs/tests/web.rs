@@ -1,0 +1,27 @@
+//! Web pages can't make a browser send or read lines.
+
+#[path = "../../group/tests/common/program.rs"]
+mod program;
+
+use program::Program;
+
+#[test]
+fn foreign_web_pages_are_refused() {
+    let logs = Program::start(env!("CARGO_BIN_EXE_logs"), &["--allow-host=logs.test"]);
+    let web_socket = [
+        "Host: localhost",
+        "Origin: https://evil.test",
+        "Connection: Upgrade",
+        "Upgrade: websocket",
+        "Sec-WebSocket-Version: 13",
+        "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==",
+    ];
+    let (push, tail) = (
+        "POST /loki/api/v1/push",
+        "GET /loki/api/v1/tail?query=%7B%7D",
+    );
+    assert_eq!(logs.status(push, &web_socket[..2]), Some(403));
+    assert_eq!(logs.status(tail, &web_socket), Some(403));
+    assert_eq!(logs.status("GET /metrics", &["Host: evil.test"]), Some(403));
+    assert_eq!(logs.status("GET /metrics", &["Host: logs.test"]), Some(200));
+}

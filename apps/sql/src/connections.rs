@@ -1,0 +1,27 @@
+//! The connections of clients. The head of a request comes before its token is checked, so it has tight bounds.
+
+use std::time::Duration;
+
+use apps_group::Port;
+use axum::Router;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+
+/// The largest head of a request, in bytes.
+const HEAD_MAX: usize = 64 << 10;
+/// Time after which a connection ends on which no whole head has come.
+pub const IDLE_MAX: Duration = Duration::from_secs(120);
+
+/// Answers all clients of this port, for as long as the process runs.
+pub async fn serve(mut port: Port, pages: Router) -> ! {
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
+    http.max_buf_size(HEAD_MAX);
+    loop {
+        let (stream, _) = port.accept().await;
+        let pages = TowerToHyperService::new(pages.clone());
+        // Clients that vanish are no failure of ours.
+        tokio::spawn(http.serve_connection(TokioIo::new(stream), pages));
+    }
+}

@@ -1,0 +1,106 @@
+//! No client takes more than its share of the replica's time and memory.
+
+use std::io::{self, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::Request;
+use futures_util::{StreamExt, stream};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tower::ServiceExt;
+
+use crate::http::pages;
+use crate::session_tests::{Database, code, pipeline};
+use crate::streams::Streams;
+
+#[test]
+fn an_endless_statement_ends_with_its_caller() {
+    let database = Database::new();
+    let address = database.runtime.block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
+        let address = listener.local_addr().expect("it is bound");
+        let pages = pages(Arc::clone(&database.service), None);
+        tokio::spawn(axum::serve(listener, pages).into_future());
+        address
+    });
+    let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) INSERT INTO t SELECT count(*) FROM n";
+    let body = pipeline(&[
+        "INSERT INTO t VALUES (1)",
+        endless,
+        "INSERT INTO t VALUES (2)",
+    ]);
+    let head = format!(
+        "POST /v2/pipeline HTTP/1.1\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
+    let mut caller = TcpStream::connect(address).expect("it listens");
+    caller
+        .write_all((head + &body).as_bytes())
+        .expect("it is sent");
+    while database.rows().is_empty() {
+        thread::yield_now();
+    }
+    drop(caller);
+    // The endless statement has the turn to write for as long as it runs.
+    assert_eq!(
+        code(&mut database.session(), "INSERT INTO t VALUES (3)"),
+        None
+    );
+    assert_eq!(database.rows(), [1, 3]);
+}
+
+#[test]
+fn unfinished_bodies_share_a_bound_and_keep_no_small_call_out() {
+    let database = Database::new();
+    let post = |path, body| Request::post(path).body(body).expect("it is a request");
+    let megabyte = Bytes::from(vec![b' '; 1 << 20]);
+    database.runtime.block_on(async {
+        let pages = pages(Arc::clone(&database.service), None);
+        let mut calls = JoinSet::new();
+        for _ in 0..5 {
+            let parts = stream::repeat(megabyte.clone())
+                .take(60)
+                .chain(stream::pending());
+            let body = Body::from_stream(parts.map(Ok::<_, io::Error>));
+            calls.spawn(pages.clone().oneshot(post("/v2/pipeline", body)));
+        }
+        let first = timeout(Duration::from_secs(30), calls.join_next()).await;
+        let Ok(Some(Ok(Ok(refused)))) = first else {
+            panic!("all five bodies are in memory");
+        };
+        assert_eq!(refused.status(), 503);
+        let small = post("/v2/pipeline", pipeline(&["SELECT 1"]).into());
+        let Ok(answer) = pages.oneshot(small).await;
+        assert_eq!(answer.status(), 200);
+    });
+}
+
+#[test]
+fn all_statements_of_a_call_share_the_bound_of_its_answer() {
+    let database = Database::new();
+    // The first result is small enough to be read quickly. The second is below the bound by itself.
+    let results = database.call(&[
+        "SELECT zeroblob(200000)",
+        "SELECT zeroblob(67000000)",
+        "SELECT 1",
+    ]);
+    let codes = Vec::from_iter(results.iter().map(|it| it["code"].as_str()));
+    assert_eq!(codes, [None, Some("RESPONSE_TOO_LARGE"), None]);
+}
+
+#[test]
+fn a_transaction_without_room_to_wait_expires() {
+    let (database, streams) = (Database::new(), Streams::new(1));
+    let batons = [(); 2].map(|()| {
+        let mut session = database.session();
+        assert_eq!(code(&mut session, "BEGIN"), None);
+        streams.put(session).expect("it has a transaction")
+    });
+    let codes = batons.map(|baton| streams.take(&baton).err().map(|it| it.code));
+    assert_eq!(codes, [None, Some("STREAM_EXPIRED")]);
+}

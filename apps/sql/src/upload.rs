@@ -1,0 +1,108 @@
+//! A plain SQLite file becomes the database. All that can be wrong with it is found before anything changes.
+
+use std::iter::once;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rusqlite::{Connection, OptionalExtension};
+use tempfile::NamedTempFile;
+
+use crate::directory::create_upload;
+use crate::failure::Failure;
+use crate::header::{self, Field};
+use crate::pages::{PAGE_BYTES, Page, PagesError, count, numbers};
+use crate::service::Service;
+use crate::view::View;
+
+/// Time in which all replicas should have written a new database.
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// Replaces the database of all replicas by this file.
+///
+/// # Errors
+/// If the file is damaged or can't be used, and those of a commit.
+pub fn replace(service: &Service, file: NamedTempFile) -> Result<(), Failure> {
+    let (file, count) = with_our_pages(file, &service.directory)?;
+    let mut first = read(&file, 1)?.content.to_vec();
+    header::for_replicas(&mut first, count);
+    header::check(&first).map_err(unusable)?;
+    let others = || numbers(2..=count).map(|number| read(&file, number));
+    let mut checksum = 0_u64;
+    for page in others() {
+        checksum = checksum.wrapping_add(page?.hash());
+    }
+
+    let _turn = service.wait_for_turn()?;
+    service.catch_up()?;
+    let (base, cookie) = base_and_cookie(&service.directory)?;
+    // The file may have the same cookie by chance. Open connections would then use their old schema on its pages.
+    Field::SchemaCookie.set(&mut first, cookie.wrapping_add(1));
+    let first = Page::new(1, first);
+    let checksum = checksum.wrapping_add(first.hash());
+    match service.replace(base, checksum, once(Ok(first)).chain(others())) {
+        Err(failure) if failure.code == "OUTCOME_UNKNOWN" => {
+            // The replicas may still be writing. The checksum says whether they did.
+            let begun = Instant::now();
+            while service.catch_up().is_err() && begun.elapsed() < PATIENCE {}
+            match View::open(&service.directory)?.stamp.checksum == checksum {
+                true => Ok(()),
+                false => Err(failure),
+            }
+        }
+        result => result,
+    }
+}
+
+/// Returns the index of the database's last change, and its schema cookie.
+fn base_and_cookie(directory: &Path) -> Result<(u64, u32), PagesError> {
+    let view = View::open(directory)?;
+    let cookie = Field::SchemaCookie.get(&view.page(1)?.content);
+    Ok((view.stamp.index, cookie))
+}
+
+/// Checks a file. Returns it, or a copy if its pages have another size than ours, and the number of pages.
+fn with_our_pages(file: NamedTempFile, directory: &Path) -> Result<(NamedTempFile, u32), Failure> {
+    let connection = Connection::open(file.path())?;
+    check(&connection)?;
+    let size: u32 = connection.query_row("PRAGMA page_size", [], |row| row.get(0))?;
+    if size as usize == PAGE_BYTES {
+        return Ok((file, count(&connection)?));
+    }
+    // `VACUUM INTO` keeps all row ids. A plain `VACUUM` doesn't.
+    let copy = create_upload(directory)?;
+    connection.execute_batch(&format!("PRAGMA page_size = {PAGE_BYTES}"))?;
+    connection.execute("VACUUM INTO ?", [copy.path().to_string_lossy()])?;
+    let count = count(&Connection::open(copy.path())?)?;
+    Ok((copy, count))
+}
+
+fn check(file: &Connection) -> Result<(), Failure> {
+    let state: String = file.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
+    if state != "ok" {
+        let text = format!("the file is damaged: {state}");
+        return Err(Failure::new("SQLITE_CORRUPT", text));
+    }
+    if count(file)? == 0 {
+        // SQLite takes it for a database without tables.
+        return Err(unusable("it is empty"));
+    }
+    // Such a table would hide the pages from the replicas.
+    let hides = file.query_row("PRAGMA table_list(sqlite_dbpage)", [], |_| Ok(()));
+    match hides.optional()? {
+        Some(()) => Err(unusable("it has a table of the name `sqlite_dbpage`")),
+        None => Ok(()),
+    }
+}
+
+fn unusable(reason: &str) -> Failure {
+    let text = format!("the file can't become the database: {reason}");
+    Failure::new("REQUEST_INVALID", text)
+}
+
+fn read(file: &NamedTempFile, number: u32) -> Result<Page, Failure> {
+    let mut content = vec![0; PAGE_BYTES];
+    let offset = u64::from(number - 1) * PAGE_BYTES as u64;
+    file.as_file().read_exact_at(&mut content, offset)?;
+    Ok(Page::new(number, content))
+}

@@ -1,0 +1,253 @@
+//! Plain SQLite files of all kinds become the database, and come back as backups.
+
+use std::fs;
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use rusqlite::Connection;
+use tempfile::NamedTempFile;
+
+use crate::file::{plain, receive};
+use crate::pages::{LOCK_PAGE, PAGE_BYTES, Page};
+use crate::session_tests::{Database, ask, code};
+use crate::tests::dump;
+
+/// A plain file, which is open.
+struct Plain {
+    connection: Connection,
+    file: NamedTempFile,
+}
+
+impl Plain {
+    fn from_bytes(bytes: &[u8]) -> Self {
+        let file = NamedTempFile::new().expect("a file");
+        fs::write(&file, bytes).expect("it is written");
+        let connection = Connection::open(&file).expect("it opens");
+        Self { connection, file }
+    }
+
+    fn with(statements: &str) -> Self {
+        let plain = Self::from_bytes(&[]);
+        plain.run(statements);
+        plain
+    }
+
+    fn run(&self, statements: &str) {
+        let statements = format!("PRAGMA synchronous = OFF; {statements}");
+        self.connection
+            .execute_batch(&statements)
+            .expect(&statements);
+    }
+
+    fn bytes(self) -> Vec<u8> {
+        // This moves a write-ahead log into the file.
+        drop(self.connection);
+        fs::read(self.file).expect("it is there")
+    }
+
+    /// Returns all rows, and the fields of the header that belong to the user.
+    fn content(&self) -> (Vec<String>, String) {
+        let text = |sql| {
+            self.connection
+                .query_row(sql, [], |row| row.get::<_, String>(0))
+        };
+        assert_eq!(text("PRAGMA integrity_check").as_deref(), Ok("ok"));
+        let fields = "SELECT json_array(user_version, application_id, encoding)
+             FROM pragma_user_version, pragma_application_id, pragma_encoding";
+        (dump(&self.connection), text(fields).expect("they are read"))
+    }
+}
+
+impl Database {
+    fn upload(&self, file: Vec<u8>) {
+        let (status, answer) = self.send("PUT", "/file", file);
+        assert_eq!(status, 204, "{answer:?}");
+    }
+
+    fn backup(&self) -> Vec<u8> {
+        let (status, answer) = self.send("GET", "/file", ());
+        assert_eq!(status, 200, "{answer:?}");
+        answer.to_vec()
+    }
+}
+
+const TABLE: &str = "CREATE TABLE t (x); CREATE INDEX i ON t (x DESC)";
+
+fn insert(rows: u32, bytes: u32) -> String {
+    format!(
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {rows})
+         INSERT INTO t SELECT 'ä' || i || hex(zeroblob({bytes})) FROM n"
+    )
+}
+
+#[test]
+fn a_backup_of_a_file_with_auto_vacuum_is_restored() {
+    let database = Database::new();
+    let fill = insert(200, 250);
+    database.upload(Plain::with(&format!("PRAGMA auto_vacuum = full; {TABLE}; {fill}")).bytes());
+    let deleted = code(&mut database.session(), "DELETE FROM t WHERE rowid > 50");
+    assert_eq!(deleted, None);
+    database.upload(database.backup());
+    let counted = ask(&mut database.session(), "SELECT count(*) FROM t");
+    assert_eq!(counted, Ok(vec![50]));
+}
+
+#[test]
+fn the_encoding_of_texts_can_change() {
+    let database = Database::new();
+    for encoding in ["UTF-16le", "UTF-16be", "UTF-8"] {
+        let mut old = database.session();
+        assert_eq!(code(&mut old, "SELECT count(*) FROM t"), None);
+        database.upload(Plain::with(&format!("PRAGMA encoding = '{encoding}'; {TABLE}")).bytes());
+        let insert = "INSERT INTO t VALUES ('ä') RETURNING unicode(x)";
+        assert_eq!(ask(&mut database.session(), insert), Ok(vec![228]));
+        assert_eq!(code(&mut old, insert), Some("STREAM_EXPIRED"));
+    }
+}
+
+#[test]
+fn an_open_connection_sees_the_schema_of_a_new_file() {
+    let database = Database::new();
+    // Both files have the same schema cookie, and `t` is at another page.
+    database.upload(Plain::with("CREATE TABLE t (x); CREATE TABLE u (x)").bytes());
+    let (client, _) = database.service.open().expect("it opens");
+    let mut prepared = client
+        .prepare("SELECT count(*) FROM t")
+        .expect("it is right");
+    let other = "CREATE TABLE u (x); CREATE TABLE t (x); INSERT INTO t VALUES (1)";
+    database.upload(Plain::with(other).bytes());
+    assert_eq!(prepared.query_row([], |row| row.get(0)), Ok(1));
+}
+
+#[test]
+fn a_file_that_cannot_be_used_changes_nothing() {
+    let database = Database::new();
+    let before = database.backup();
+    let right = Plain::with(&format!("{TABLE}; {}", insert(50, 250))).bytes();
+    let with = |offset: usize, byte| {
+        let mut file = right.clone();
+        file[offset] = byte;
+        file
+    };
+    let hides_pages = "PRAGMA writable_schema = ON; CREATE TABLE sqlite_dbpage (pgno, data);
+         INSERT INTO sqlite_dbpage VALUES (1, x'00')";
+    let mut files = vec![vec![], vec![1], vec![1; 8192], right[..9000].to_vec()];
+    // The versions for writing and reading, the schema format, and a page of the table.
+    files.extend([with(18, 3), with(19, 3), with(47, 5), with(4096, 99)]);
+    files.push(Plain::with(hides_pages).bytes());
+    for (number, file) in files.into_iter().enumerate() {
+        let (status, answer) = database.send("PUT", "/file", file);
+        assert_eq!(status, 400, "file {number}: {answer:?}");
+        assert!(database.backup() == before, "file {number}");
+    }
+}
+
+/// Returns a valid file with a random header and random rows.
+fn random_file(chance: &mut StdRng) -> Vec<u8> {
+    let page_bytes: u32 = *[512, 1024, 4096, 4096, 4096, 65_536]
+        .choose(chance)
+        .expect("one");
+    let encoding = ["UTF-8", "UTF-16le", "UTF-16be"]
+        .choose(chance)
+        .expect("one");
+    let (vacuum, user, application) = (
+        chance.random_range(0..3),
+        chance.random::<i32>(),
+        chance.random::<i32>(),
+    );
+    let mut empty = Plain::with(&format!(
+        "PRAGMA page_size = {page_bytes}; PRAGMA encoding = '{encoding}'; PRAGMA auto_vacuum = {vacuum};
+         PRAGMA user_version = {user}; PRAGMA application_id = {application}; CREATE TABLE t (x); DROP TABLE t; VACUUM"
+    ))
+    .bytes();
+    // No statement sets the reserved bytes or the schema format. The page of the empty schema says where its usable part ends.
+    empty[20] = *[0, 0, 8, 32].choose(chance).expect("one");
+    let usable = (page_bytes - u32::from(empty[20])) as u16;
+    empty[105..107].copy_from_slice(&usable.to_be_bytes());
+    empty[47] = chance.random_range(1..=4);
+
+    let plain = Plain::from_bytes(&empty);
+    let journal = ["DELETE", "WAL"].choose(chance).expect("one");
+    plain.run(&format!(
+        "PRAGMA journal_mode = {journal}; CREATE TABLE t (x)"
+    ));
+    for _ in 0..chance.random_range(0..5) {
+        plain.run(&random_write(chance));
+    }
+    let mut file = plain.bytes();
+    // The schema cookie, the size of the cache, the bytes for future use, and the version of SQLite.
+    for field in [40..44, 50..52, 72..92, 96..100] {
+        chance.fill(&mut file[field]);
+    }
+    if chance.random_bool(0.3) {
+        // Old versions of SQLite leave the number of pages wrong. The next field then differs from the change counter.
+        chance.fill(&mut file[28..32]);
+        file[95] ^= 1;
+    }
+    file
+}
+
+fn random_write(chance: &mut StdRng) -> String {
+    let (rows, bytes, part) = (
+        chance.random_range(1..60),
+        chance.random_range(0..1_500),
+        chance.random_range(1..5),
+    );
+    match chance.random_range(0..7) {
+        0 => format!("DELETE FROM t WHERE rowid % {part} = 0"),
+        1 => format!("UPDATE t SET x = substr(x, 1, {bytes}) WHERE rowid % {part} = 0"),
+        2 => format!(
+            "DROP TABLE IF EXISTS u{part}; CREATE TABLE u{part} AS SELECT rowid AS id, x FROM t"
+        ),
+        3 => format!("DROP TABLE IF EXISTS u{part}"),
+        4 => "DROP INDEX IF EXISTS i; CREATE INDEX i ON t (x)".to_owned(),
+        _ => insert(rows, bytes),
+    }
+}
+
+/// `SEEDS=1000 cargo test random_files` tries more.
+#[test]
+fn random_files_are_uploaded_written_and_restored() {
+    let seeds = std::env::var("SEEDS").map_or(25, |it| it.parse().expect("a number"));
+    // Each file replaces one of another kind.
+    let database = Database::new();
+    for seed in 0..seeds {
+        let chance = &mut StdRng::seed_from_u64(seed);
+        let mut file = random_file(chance);
+        let plain = Plain::from_bytes(&file);
+        // The second round restores the backup of the first.
+        for _ in 0..2 {
+            database.upload(file);
+            for _ in 0..3 {
+                let sql = random_write(chance);
+                plain.run(&sql);
+                assert_eq!(database.session().execute_all(&sql), Ok(()), "seed {seed}");
+            }
+            file = database.backup();
+            assert!(
+                Plain::from_bytes(&file).content() == plain.content(),
+                "seed {seed}"
+            );
+            assert_eq!(code(&mut database.session(), "DELETE FROM t"), None);
+        }
+    }
+}
+
+#[test]
+fn a_backup_of_more_than_a_gibibyte_has_each_page_in_its_place() {
+    let bytes = |number| plain(Page::new(number, vec![7; PAGE_BYTES]));
+    assert_eq!(bytes(LOCK_PAGE - 1), vec![7; PAGE_BYTES]);
+    assert_eq!(
+        bytes(LOCK_PAGE + 1),
+        [[0; PAGE_BYTES], [7; PAGE_BYTES]].concat()
+    );
+}
+
+#[tokio::test]
+async fn an_upload_ends_before_it_fills_the_disk() {
+    let file = NamedTempFile::new().expect("a file");
+    let refused = receive(vec![0; 101].into(), &file, 100).await;
+    assert_eq!(refused.map_err(|it| it.code), Err("SQLITE_FULL"));
+    assert_eq!(receive(vec![0; 100].into(), &file, 100).await, Ok(()));
+}
