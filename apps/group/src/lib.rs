@@ -5,6 +5,7 @@ mod options;
 mod port;
 mod process;
 mod replace;
+mod skip;
 mod three;
 mod web;
 
@@ -17,6 +18,7 @@ pub use options::ReplicaOptions;
 pub use port::Port;
 pub use process::end_process_with;
 pub use replace::ReplaceOptions;
+pub use skip::SkipOptions;
 pub use three::ThreeOptions;
 pub use web::WebOptions;
 

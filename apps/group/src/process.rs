@@ -4,15 +4,22 @@
 use std::io::{Read, stdin};
 use std::{process, thread};
 
+use little_raft::error::StopReason;
 use little_raft::status::StatusWatch;
 
+use crate::{ReplicaOptions, skip};
+
 /// Says on the standard error when this replica leads, and ends the process when the replica stops. Tests must not call it.
-pub fn end_process_with(mut replica: StatusWatch) {
+pub fn end_process_with(mut replica: StatusWatch, options: &ReplicaOptions) {
+    let data_dir = options.data_dir.clone();
     thread::spawn(move || {
         let mut leader = None;
         while let Ok(status) = replica.next().wait() {
             if let Some(reason) = status.stopped {
                 eprintln!("replica {} has stopped: {reason}", status.id);
+                if let StopReason::Command { entry, .. } = reason {
+                    eprintln!("{}", skip::advice(&data_dir, entry));
+                }
                 process::exit(reason.is_failure().into());
             }
             if status.leader != leader && status.leader == Some(status.id) {

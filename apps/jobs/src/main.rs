@@ -20,7 +20,7 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use apps_group::{Port, ReplaceOptions, ReplicaOptions, ThreeOptions};
+use apps_group::{Port, ReplaceOptions, ReplicaOptions, SkipOptions, ThreeOptions};
 use clap::Parser;
 use mimalloc::MiMalloc;
 
@@ -49,6 +49,8 @@ enum Options {
     },
     /// Lets a new replica take the place of a lost one
     Replace(ReplaceOptions),
+    /// Skips an entry at which the replicas stop at each start, and keeps all others
+    Skip(SkipOptions),
 }
 
 fn main() -> ExitCode {
@@ -59,6 +61,7 @@ fn main() -> ExitCode {
             max_job_size,
         } => serve(&replica, max_job_size),
         Options::Replace(options) => options.run(),
+        Options::Skip(options) => options.run(),
     })
 }
 
@@ -66,7 +69,7 @@ fn main() -> ExitCode {
 async fn serve(options: &ReplicaOptions, max_job_size: usize) -> Result<(), Box<dyn Error>> {
     let mut port = Port::new(options.bind().await?)?;
     let service = Service::start(options, max_job_size)?;
-    apps_group::end_process_with(service.replica.watch_status());
+    apps_group::end_process_with(service.replica.watch_status(), options);
     loop {
         let (stream, _) = port.accept().await;
         let service = Arc::clone(&service);

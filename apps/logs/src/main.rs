@@ -43,7 +43,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use apps_group::{ReplaceOptions, ReplicaOptions, ThreeOptions, WebOptions};
+use apps_group::{ReplaceOptions, ReplicaOptions, SkipOptions, ThreeOptions, WebOptions};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post};
@@ -107,6 +107,8 @@ enum Options {
     },
     /// Lets a new replica take the place of a lost one
     Replace(ReplaceOptions),
+    /// Skips an entry at which the replicas stop at each start, and keeps all others
+    Skip(SkipOptions),
 }
 
 #[tokio::main]
@@ -132,6 +134,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
             serve(&replica, &web, keep, users).await?;
         }
         Options::Replace(options) => options.run()?,
+        Options::Skip(options) => options.run()?,
         Options::Tail {
             query,
             addresses,
@@ -155,7 +158,7 @@ async fn serve(
     let listener = options.bind().await?;
     let address = listener.local_addr()?;
     let service = Service::start(options, keep)?;
-    apps_group::end_process_with(service.watch_status());
+    apps_group::end_process_with(service.watch_status(), options);
     let server = Server {
         is_relp_local: users.is_some(),
         router: web.guard(router(Arc::clone(&service), users), address),

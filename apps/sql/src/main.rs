@@ -36,7 +36,7 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use apps_group::{Port, ReplaceOptions, ReplicaOptions, ThreeOptions, WebOptions};
+use apps_group::{Port, ReplaceOptions, ReplicaOptions, SkipOptions, ThreeOptions, WebOptions};
 use clap::Parser;
 use tokio::runtime;
 
@@ -57,6 +57,8 @@ enum Options {
     Serve(ServeOptions),
     /// Lets a new replica take the place of a lost one
     Replace(ReplaceOptions),
+    /// Skips an entry at which the replicas stop at each start, and keeps all others
+    Skip(SkipOptions),
 }
 
 #[derive(clap::Args)]
@@ -75,6 +77,7 @@ fn main() -> ExitCode {
         Options::Demo(options) => options.run("sql", PORT).map_err(Into::into),
         Options::Serve(options) => serve(&options),
         Options::Replace(options) => options.run(),
+        Options::Skip(options) => options.run(),
     })
 }
 
@@ -96,7 +99,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let listener = options.replica.bind().await?;
     let address = listener.local_addr()?;
     let service = Service::start(&options.replica, address.port())?;
-    apps_group::end_process_with(service.replica.watch_status());
+    apps_group::end_process_with(service.replica.watch_status(), &options.replica);
     let pages = options.web.guard(http::pages(service, token), address);
     connections::serve(Port::new(listener)?, pages).await
 }

@@ -237,7 +237,7 @@ macro_rules! codec_enum {
 codec_enum! {
     Option<T> as "option" { None = 0, Some(value) = 1 }
     Result<T, E> as "result" { Err(error) = 0, Ok(value) = 1 }
-    EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Commands = 3, Session = 4, Digest = 5, Wake = 6 }
+    EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Commands = 3, Session = 4, Digest = 5, Wake = 6, Skip = 7 }
     Role as "member role" { Voter = 0, Learner = 1 }
     Refusal as "refusal" {
         NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, Condition(today) = 4, Change(error) = 5, Unknown = 6,

@@ -346,7 +346,7 @@ record_struct! {
 }
 
 record_enum! {
-    EntryKind { Noop = 0, Command = 1, Membership = 2, Commands = 3, Session = 4, Digest = 5, Wake = 6 }
+    EntryKind { Noop = 0, Command = 1, Membership = 2, Commands = 3, Session = 4, Digest = 5, Wake = 6, Skip = 7 }
     Role { Voter = 0, Learner = 1 }
     State { Follower = 0, PreCandidate = 1, Candidate = 2, Leader = 3 }
     Input {

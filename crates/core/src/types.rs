@@ -94,6 +94,8 @@ pub enum EntryKind {
     Digest,
     /// The time has come at which the state machine wanted to be called.
     Wake,
+    /// The payload belongs to the agreement to skip an earlier entry, which no state machine could apply.
+    Skip,
 }
 
 /// An entry of the replicated log.

@@ -162,6 +162,7 @@ fn kind(u: &mut Unstructured<'_>) -> Result<EntryKind> {
         EntryKind::Session,
         EntryKind::Digest,
         EntryKind::Wake,
+        EntryKind::Skip,
     ])?)
 }
 

@@ -25,6 +25,7 @@ use crate::identity::{cluster_id, is_founded_by, random};
 use crate::record::RecordFiles;
 use crate::replica::Replica;
 use crate::runtime::{RecordKeeper, Runtime};
+use crate::skip::Notes;
 use crate::state_machine::StateMachine;
 use crate::storage::{Founding, Storage};
 use crate::testing::Cable;
@@ -448,6 +449,9 @@ impl<M: StateMachine> Builder<M> {
     pub fn start(mut self, machine: M) -> Result<Replica<M>, StartError> {
         self.check()?;
         let keeper = self.record_keeper();
+        let notes = self
+            .has_data_dir()
+            .then(|| Notes::new(&self.chosen_data_dir()));
         let storage = self.take_storage()?;
         let founding = self.founding(&*storage)?;
         let opening = Opening::open(storage, &founding, machine, clock::now())?;
@@ -471,7 +475,7 @@ impl<M: StateMachine> Builder<M> {
             - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);
         let piece_bytes = self.piece_bytes(cluster.max_message_bytes());
         let observer = Observer::new(self.id, self.listener);
-        let runtime = Runtime::start(begun, cluster, observer, piece_bytes, keeper)?;
+        let runtime = Runtime::start(begun, cluster, observer, piece_bytes, keeper, notes)?;
         let replica = Replica::new(runtime, command_bytes_max, identity.cluster, has_hosts);
         #[cfg(feature = "net")]
         replica.answer_callers(crate::client::answer);
@@ -532,12 +536,16 @@ impl<M: StateMachine> Builder<M> {
     /// Returns the keeper of this replica's record, if it has one.
     fn record_keeper(&self) -> Option<RecordKeeper> {
         #[cfg(feature = "wal")]
-        if self.record_bytes > 0 && (self.storage.is_none() || self.data_dir.is_some()) {
+        if self.record_bytes > 0 && self.has_data_dir() {
             let disk = Arc::new(little_raft_wal::RealDisk);
             let mut files = RecordFiles::new(disk, &self.chosen_data_dir(), self.record_bytes);
             return Some(Box::new(move |part| files.keep(&part)));
         }
         None
+    }
+
+    fn has_data_dir(&self) -> bool {
+        self.storage.is_none() || self.data_dir.is_some()
     }
 
     fn chosen_data_dir(&self) -> PathBuf {

@@ -12,6 +12,7 @@ use thiserror::Error;
 pub use self::client::ClientError;
 pub use self::propose::{FailedCondition, ProposeError};
 use crate::pending::Abandoned;
+use crate::skip::EntryId;
 
 #[cfg(feature = "net")]
 mod client;
@@ -568,6 +569,23 @@ pub enum StopReason {
     Diverged {
         /// The index at which the states were compared.
         index: u64,
+    },
+    /// Its state machine panicked at a command. Start a corrected program, or [skip](crate::skip) the entry.
+    #[error("its state machine panicked at entry {entry}: {text}")]
+    Command {
+        /// The entry with the command.
+        entry: EntryId,
+        /// The text of the panic.
+        text: Arc<str>,
+    },
+    /// It has applied an entry that its group [skips](crate::skip).
+    #[error(
+        "it has applied entry {entry}, which its group has skipped, so its state is not that of the others; remove it and add \
+         a new one"
+    )]
+    NotSkipped {
+        /// The entry.
+        entry: EntryId,
     },
     /// Something panicked.
     #[error("a panic: {0}")]

@@ -76,6 +76,7 @@ pub mod recovery;
 mod replica;
 mod runtime;
 mod session;
+pub mod skip;
 pub mod state_machine;
 pub mod status;
 pub mod storage;

@@ -52,8 +52,8 @@ pub trait StateMachine: Send + 'static {
     /// It runs on a thread of the replica, as reads do. Don't wait there for a replica: that would wait for itself.
     ///
     /// A panic stops the replica, and all others that come to this command, at each start again: answer a bad command
-    /// with an error. A newer program must apply the old commands as the old one did, and get new ones only once it
-    /// runs everywhere.
+    /// with an error. An operator can [skip](crate::skip) such a command. A newer program must apply the old commands as
+    /// the old one did, and get new ones only once it runs everywhere.
     fn apply(&mut self, entry: Entry<'_>) -> Self::Response;
 
     /// An owned, consistent view of the state as it is now. Called between two commands, so it should be cheap

@@ -119,6 +119,7 @@ pub(crate) fn is_final(error: &ProposeError) -> bool {
         ProposeError::TooLarge { .. }
             | ProposeError::SessionExpired { .. }
             | ProposeError::Settled { .. }
+            | ProposeError::Skipped
             | ProposeError::NoSessions
             | ProposeError::Stopped
     )

@@ -215,7 +215,8 @@ fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
     assert_eq!(panics, Err(ProposeError::Unknown));
     let reason = until("it stops", || replica.stopped());
     assert!(reason.is_failure());
-    let text = "a panic: told to (the state machine was at 5@1)";
+    let checksum = crc32c::crc32c(b"panic");
+    let text = format!("its state machine panicked at entry 5@1:{checksum:08x}: told to");
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     // The command is in the log, so the same state machine panics again.

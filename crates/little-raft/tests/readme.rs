@@ -215,11 +215,12 @@ fn modules_import_only_what_is_below_them() {
         "members",
         "identity",
         "error",
+        "skip",
         "pending",
         "clock",
     ];
     let server = [
-        "serve", "recover", "play", "api", "watch", "backup", "engine", "views", "metrics",
+        "serve", "skip", "recover", "play", "api", "watch", "backup", "engine", "views", "metrics",
         "happened", "port", "config", "status", "store", "data_dir", "command",
     ];
     for (room, order) in [("little-raft", &library[..]), ("server", &server)] {

@@ -67,7 +67,7 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
 }
 
 /// Returns the directory of a replica's log.
-pub(crate) fn log_dir(data_dir: &Path) -> PathBuf {
+pub fn log_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("raft")
 }
 

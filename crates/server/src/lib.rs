@@ -15,6 +15,7 @@ pub mod play;
 mod port;
 pub mod recover;
 pub mod serve;
+pub mod skip;
 mod status;
 pub mod store;
 mod views;

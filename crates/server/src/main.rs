@@ -15,6 +15,7 @@ use little_raft_server::config::{ServeArgs, environment, go_flags};
 use little_raft_server::play::{self, PlayArgs, PlayError};
 use little_raft_server::recover::{self, RecoverArgs, RecoverError};
 use little_raft_server::serve::{self, ServeError};
+use little_raft_server::skip::{self, SkipArgs};
 use manual::{CompletionArgs, ManualArgs};
 use mimalloc::MiMalloc;
 
@@ -38,6 +39,7 @@ enum Command {
     Serve(Box<ServeArgs>),
     /// Make a stopped replica the only member of a new cluster, after its cluster has lost its majority for good.
     Recover(RecoverArgs),
+    Skip(SkipArgs),
     Play(PlayArgs),
     /// Start three replicas and show what they can do: elect, write, read, kill, restart, prove.
     Demo(DemoArgs),
@@ -66,6 +68,7 @@ fn main() -> ExitCode {
     match line.command {
         Command::Serve(args) => end(serve::serve(&args), ServeError::exit_code),
         Command::Recover(args) => end(recover::run(&args), RecoverError::exit_code),
+        Command::Skip(args) => end(skip::run(&args), failure),
         Command::Play(args) => end(play::run(&args), PlayError::exit_code),
         Command::Demo(args) => end(demo::run(&args), DemoError::exit_code),
         Command::Client(command) => end(client::run(connection, command), ClientError::exit_code),
@@ -107,6 +110,14 @@ fn without_connection(command: clap::Command) -> clap::Command {
     let hidden: Vec<clap::Arg> = shared.map(|arg| arg.clone().hide(true)).collect();
     let hide =
         |command: clap::Command, name| command.mut_subcommand(name, |own| own.args(hidden.clone()));
-    let apart = ["serve", "recover", "play", "demo", "completion", "manual"];
+    let apart = [
+        "serve",
+        "recover",
+        "skip",
+        "play",
+        "demo",
+        "completion",
+        "manual",
+    ];
     apart.into_iter().fold(command, hide)
 }

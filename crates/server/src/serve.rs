@@ -11,6 +11,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -35,6 +36,7 @@ use crate::metrics::Metrics;
 use crate::port::connections::{self, CALLS_MAX, Clients, UNREAD_MAX};
 use crate::port::listener::{KEEPALIVE, Listener, listen};
 use crate::port::tls::{Handshakes, TlsError};
+use crate::skip;
 use crate::store::{Store, StoreError};
 use crate::views::Views;
 use crate::watch::Hub;
@@ -99,6 +101,16 @@ pub enum ServeError {
     /// The replica stopped because of a failure.
     #[error("the replica stopped: {0}")]
     Stopped(StopReason),
+    /// The store panicked at a command.
+    #[error(
+        "the replica stopped: {reason}\nIf no corrected program is at hand, skip this entry on each member that stops at it:\n  {skip}"
+    )]
+    Command {
+        /// The entry and the text of the panic.
+        reason: StopReason,
+        /// The command line that skips the entry.
+        skip: String,
+    },
     /// The operating system refused.
     #[error("can't {action}: {source}")]
     System {
@@ -120,6 +132,17 @@ impl From<StartError> for ServeError {
 }
 
 impl ServeError {
+    /// Returns the error for the replica in `data_dir`, which has stopped because of a failure.
+    pub fn stopped(reason: StopReason, data_dir: &Path) -> Self {
+        match reason {
+            StopReason::Command { entry, .. } => {
+                let skip = skip::command_line(data_dir, entry);
+                Self::Command { reason, skip }
+            }
+            reason => Self::Stopped(reason),
+        }
+    }
+
     /// Returns 2 for bad usage, 3 for damaged data, else 1.
     pub fn exit_code(&self) -> ExitCode {
         match self {
@@ -267,7 +290,7 @@ async fn run(config: Config) -> Result<(), ServeError> {
         Some(StopReason::Misfit) => Err(ServeError::Misfit {
             is_witness: config.is_witness,
         }),
-        Some(reason) => Err(ServeError::Stopped(reason)),
+        Some(reason) => Err(ServeError::stopped(reason, &config.data_dir)),
     }
 }
 

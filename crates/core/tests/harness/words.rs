@@ -137,7 +137,7 @@ pub fn applied(entry: &Entry) -> Option<String> {
         EntryKind::Command | EntryKind::Commands | EntryKind::Session => {
             Some(format!("apply {index} {}", payload(&entry.payload)))
         }
-        EntryKind::Noop | EntryKind::Digest | EntryKind::Wake => None,
+        EntryKind::Noop | EntryKind::Digest | EntryKind::Wake | EntryKind::Skip => None,
         EntryKind::Membership => entry
             .membership()
             .map(|it| format!("apply {index} {}", members(&it))),

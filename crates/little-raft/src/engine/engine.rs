@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use little_raft_core::message::Body;
 use little_raft_core::{
-    Apply, Config, ConfigError, IgnoreReason, Membership, Message, Now, Position, Raft, Refusal,
-    ReplicaId, Restored, State,
+    Apply, Codec, Config, ConfigError, EntryKind, IgnoreReason, Membership, Message, Now, Position,
+    Raft, Refusal, ReplicaId, Restored, State,
 };
 
 use self::waking::Alarm;
@@ -158,6 +158,7 @@ impl<M: StateMachine> Engine<M> {
             Input::Reading(to, reading) => self.handle_reading(now, to, reading),
             Input::Found(id, address) => self.moves.found(now, &self.raft, id, address),
             Input::Refused(refused) => self.refused(refused),
+            Input::Skip(command) => self.propose_unheard(now, EntryKind::Skip, command.to_bytes()),
             Input::Raft(little_raft_core::Input::Message(message)) => self.message(now, message),
             Input::Raft(input) => {
                 self.news.look_at_input(&input);
@@ -493,6 +494,7 @@ impl<M: StateMachine> Engine<M> {
         let index = applied.index;
         self.compaction.applied(index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
+        self.compaction.skipped = applied.skipped;
         self.is_comparison_due = applied.is_comparison_due;
         self.alarm.at = applied.wake_at;
         if let Some(taken) = applied.taken {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use little_raft_core::{Base, Message, ReplicaId};
 
 use crate::engine::machine::applier::Applied;
+use crate::engine::machine::skips::SkipCommand;
 use crate::engine::snapshots::files::StoredPiece;
 use crate::engine::snapshots::snapshot_sender::Reading;
 use crate::engine::waiting::changes::ChangeRequest;
@@ -44,6 +45,8 @@ pub enum Input<M: StateMachine> {
     Found(ReplicaId, String),
     /// Another replica refuses this one.
     Refused(Refused),
+    /// This replica has something to say about an entry that is to be skipped.
+    Skip(SkipCommand),
     /// Anything that concerns the algorithm alone: a message, a flush, entries for a follower.
     Raft(little_raft_core::Input),
 }

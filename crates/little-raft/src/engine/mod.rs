@@ -37,6 +37,8 @@ pub use machine::applier::{
 pub use machine::digests::{DigestCommand, Taken};
 pub use machine::replicated::Replicated;
 pub use machine::sessions::{SessionCommand, Sessions};
+pub(crate) use machine::skips::Agreement;
+pub use machine::skips::SkipCommand;
 pub use outputs::Outputs;
 pub use recorded::{Frame, Recorded, Recording, sum};
 pub use snapshots::files::{FileWork, Files, StoredPiece};

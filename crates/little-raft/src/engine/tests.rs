@@ -299,6 +299,7 @@ fn a_member_that_comes_back_is_compared_whatever_is_applied_meanwhile() {
         taken: None,
         is_comparison_due: false,
         wake_at: None,
+        skipped: 0,
     };
     engine.step(now, Input::Applied(applied));
     let now = seconds_after(now, 1);

@@ -66,6 +66,11 @@ pub enum ProposeError {
         /// The number.
         number: u64,
     },
+    /// The state machines failed at this command, and an operator has [skipped](crate::skip) it. No attempt at it was applied.
+    #[error(
+        "the replicas failed at this command, and it was skipped; it was not applied, don't propose it again"
+    )]
+    Skipped,
     /// The state machine does not say how to keep responses. Nothing was proposed.
     #[error(
         "the state machine has no `response_codec`, so that retries could not be answered; nothing was proposed"

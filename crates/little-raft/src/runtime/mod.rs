@@ -23,6 +23,7 @@ mod joining;
 mod queue;
 mod raft_thread;
 mod read_snapshot;
+mod skipping;
 mod stop;
 mod workers;
 
@@ -45,6 +46,7 @@ use crate::engine::{ApplyWork, Begun, FileWork, Input, ReadTask, Recording};
 use crate::error::{self, MembersError, ProposeError, ReadError, SnapshotError, StartError};
 use crate::event::{Event, Observer};
 use crate::pending::{Answer, Paused};
+use crate::skip::Notes;
 use crate::state_machine::StateMachine;
 use crate::status::{ApplierProgress, Board};
 use crate::storage::SnapshotFiles;
@@ -88,6 +90,7 @@ impl<M: StateMachine> Runtime<M> {
         observer: Observer,
         piece_bytes: usize,
         keeper: Option<RecordKeeper>,
+        notes: Option<Notes>,
     ) -> Result<Arc<Self>, StartError> {
         let Begun {
             mut engine,
@@ -124,7 +127,11 @@ impl<M: StateMachine> Runtime<M> {
         let raft_thread = RaftThread::new(runtime.clone(), engine, cluster);
         let started = runtime
             .spawn("raft-log", |runtime| workers::write_log(runtime, log))
-            .and_then(|()| runtime.spawn("raft-apply", |it| workers::apply(it, applier)))
+            .and_then(|()| {
+                runtime.spawn("raft-apply", move |it| {
+                    workers::apply(it, applier, notes.as_ref())
+                })
+            })
             .and_then(|()| runtime.spawn("raft-files", |it| workers::keep_files(it, files)))
             .and_then(|()| match keeper {
                 Some(it) => {
@@ -260,6 +267,7 @@ fn refuse<M: StateMachine>(refused: Refused<Input<M>>) {
         // Dropping the answer ends the pause.
         Input::Pause(..) => {}
         Input::Applied(_) | Input::SnapshotSaved(_) | Input::PieceStored(_) => {}
-        Input::Reading(..) | Input::Found(..) | Input::Refused(_) | Input::Raft(_) => {}
+        Input::Reading(..) | Input::Found(..) | Input::Refused(_) => {}
+        Input::Skip(_) | Input::Raft(_) => {}
     }
 }

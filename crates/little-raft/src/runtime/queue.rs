@@ -115,6 +115,10 @@ impl<T> Queue<T> {
         self.lock().take()
     }
 
+    pub(super) fn is_closed(&self) -> bool {
+        self.lock().is_closed
+    }
+
     fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) {
         state.items.push_back(item);
         if std::mem::take(&mut state.sleeps) {

@@ -8,13 +8,14 @@ use std::time::Duration;
 use little_raft_core::Base;
 
 use super::stop::panicked;
-use super::{RecordKeeper, Runtime};
+use super::{RecordKeeper, Runtime, skipping};
 use crate::clock;
 use crate::engine::{
     Applier, ApplyWork, Done, Files, Input, Job, LogWriter, Reading, Recording, Whole,
 };
 use crate::error::StopReason;
 use crate::event::Event;
+use crate::skip::Notes;
 use crate::state_machine::StateMachine;
 use crate::storage;
 
@@ -91,17 +92,22 @@ pub(super) fn keep_record<M: StateMachine>(
 pub(super) fn apply<M: StateMachine>(
     runtime: &Arc<Runtime<M>>,
     mut applier: Applier<M>,
+    notes: Option<&Notes>,
 ) -> Result<(), StopReason> {
     let mut works = VecDeque::new();
-    let outcome = catch_unwind(AssertUnwindSafe(|| {
-        apply_all(runtime, &mut applier, &mut works)
+    let outcome = catch_unwind(AssertUnwindSafe(|| match notes {
+        Some(notes) if !skipping::prepare(runtime, &mut applier, notes)? => Ok(()),
+        _ => apply_all(runtime, &mut applier, &mut works),
     }));
     let reason = match outcome.map_err(|panic| panicked(&*panic)) {
         Ok(Ok(())) => return Ok(()),
-        Err(StopReason::Panic(text)) => {
-            let text = format!("{text} (the state machine was at {})", applier.applied());
-            StopReason::Panic(text.into())
-        }
+        Err(StopReason::Panic(text)) => match notes.zip(applier.applying()) {
+            Some((notes, entry)) => skipping::failed(notes, entry, &text),
+            None => {
+                let text = format!("{text} (the state machine was at {})", applier.applied());
+                StopReason::Panic(text.into())
+            }
+        },
         Ok(Err(reason)) | Err(reason) => reason,
     };
     // The reason is set before the remaining waits end, because their owners may ask for it.

@@ -42,6 +42,7 @@ mod recover;
 mod reserve;
 mod rights;
 mod serve;
+mod skip;
 mod terminal;
 mod tls;
 #[path = "../told/mod.rs"]

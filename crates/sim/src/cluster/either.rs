@@ -219,6 +219,7 @@ fn for_witness<M: StateMachine<Response: Debug>>(input: Input<Probe<M>>) -> Opti
         Input::Reading(to, reading) => Input::Reading(to, reading),
         Input::Found(id, address) => Input::Found(id, address),
         Input::Refused(refused) => Input::Refused(refused),
+        Input::Skip(command) => Input::Skip(command),
         Input::Raft(input) => Input::Raft(input),
     })
 }

@@ -17,6 +17,7 @@ use crate::engine::waiting::reads::ReadTask;
 use crate::error::{ProposeError, SnapshotError, StopReason, StorageError};
 use crate::event::Observer;
 use crate::pending::Answer;
+use crate::skip::EntryId;
 use crate::state_machine::StateMachine;
 use crate::storage::{LogReader, SnapshotFiles};
 
@@ -48,6 +49,9 @@ pub struct Applier<M: StateMachine> {
     /// The snapshot that was installed last, if the state machine stores its state itself. It is removed once the machine has
     /// stored its index.
     received: Option<u64>,
+    /// The index at which the last snapshot was taken, or up to which a durable machine had stored its state. The log can be cut
+    /// behind a skipped entry once this has reached it.
+    covered: u64,
     /// The reads that wait for a snapshot. Set while the next entries are no longer in the log, because a snapshot that
     /// takes their place is about to be installed.
     until_install: Option<Vec<Box<dyn ReadTask<M>>>>,
@@ -128,6 +132,8 @@ pub struct Applied<R> {
     pub is_comparison_due: bool,
     /// When the state machine wants to be woken, in the group's time.
     pub wake_at: Option<u64>,
+    /// The index of the last entry that was skipped, or zero.
+    pub skipped: u64,
 }
 
 /// A snapshot that a follower needs.
@@ -177,6 +183,7 @@ impl<M: StateMachine> Applier<M> {
             false => (newest, None),
         };
         let mut applier = Self {
+            covered: newest.as_ref().map_or(0, |base| base.position.index),
             newest,
             due_bytes: 0,
             received,
@@ -298,6 +305,32 @@ impl<M: StateMachine> Applier<M> {
         self.state.position()
     }
 
+    /// The entry whose commands the state machine is applying. After a panic, it is the one that has failed.
+    pub(crate) fn applying(&self) -> Option<EntryId> {
+        self.state.applying
+    }
+
+    /// Skips this entry when it comes.
+    pub(crate) fn skip(&mut self, entry: EntryId) {
+        self.state.to_skip.push(entry);
+    }
+
+    /// Applies nothing until a snapshot is installed.
+    pub(crate) fn await_install(&mut self) {
+        self.until_install = Some(Vec::new());
+    }
+
+    /// Reads entries from `first` on, at least one, and none behind `last`.
+    pub(crate) fn stored(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
+        let entries = self.reader.entries(first, last, READ_BYTES_MAX)?;
+        match entries.is_empty() {
+            true => Err(StorageError::fatal(
+                "the log gave no entries where there must be some",
+            )),
+            false => Ok(entries),
+        }
+    }
+
     fn apply_batch(
         &mut self,
         batch: Batch<M::Response>,
@@ -313,19 +346,14 @@ impl<M: StateMachine> Applier<M> {
             Apply::Stored { first, last } => {
                 let mut next = first;
                 while next <= last {
-                    let entries = match self.reader.entries(next, last, READ_BYTES_MAX) {
+                    let entries = match self.stored(next, last) {
                         Err(StorageError::Compacted(_)) => {
-                            self.until_install = Some(Vec::new());
+                            self.await_install();
                             waiters.clear();
                             break;
                         }
                         entries => entries?,
                     };
-                    if entries.is_empty() {
-                        return Err(StopReason::Storage(
-                            "the log gave no entries where there must be some".into(),
-                        ));
-                    }
                     next += entries.len() as u64;
                     self.apply_entries(&[entries.into()], &mut waiters, kept.as_mut())?;
                 }
@@ -345,6 +373,7 @@ impl<M: StateMachine> Applier<M> {
             taken: self.state.newly_taken(),
             is_comparison_due: self.state.is_comparison_due(),
             wake_at: self.state.machine.wake_at(),
+            skipped: self.state.last_skipped(),
         })
     }
 
@@ -400,6 +429,7 @@ impl<M: StateMachine> Applier<M> {
         self.plan_next();
         self.show();
         (self.since_count, self.since_bytes) = (0, 0);
+        self.covered = base.position.index;
         Ok(Applied {
             index: base.position.index,
             bytes: 0,
@@ -409,6 +439,7 @@ impl<M: StateMachine> Applier<M> {
             taken: None,
             is_comparison_due: self.state.is_comparison_due(),
             wake_at: self.state.machine.wake_at(),
+            skipped: self.state.last_skipped(),
         })
     }
 
@@ -445,12 +476,14 @@ impl<M: StateMachine> Applier<M> {
 
     fn durable_if_due(&mut self) -> Option<u64> {
         let due = self.since_count >= DURABLE_EVERY_COUNT.min(self.config.snapshot_entries)
-            || self.since_bytes >= DURABLE_EVERY_BYTES.min(self.config.snapshot_bytes.1);
+            || self.since_bytes >= DURABLE_EVERY_BYTES.min(self.config.snapshot_bytes.1)
+            || self.covered < self.state.last_skipped();
         if !self.state.is_durable() || !due {
             return None;
         }
         (self.since_count, self.since_bytes) = (0, 0);
         let durable = self.state.machine.durable()?.0.index;
+        self.covered = durable;
         if self.received.take_if(|at| *at <= durable).is_some() {
             if let Err(error) = self.snapshots.remove_to(durable) {
                 self.setback(format!(
@@ -475,11 +508,13 @@ impl<M: StateMachine> Applier<M> {
         self.answer_asked();
         let due = self.since_count >= self.config.snapshot_entries
             || self.since_bytes >= self.due_bytes
+            || self.covered < self.state.last_skipped()
             || !self.asked.is_empty();
         if self.state.is_durable() || self.saving || !due {
             return None;
         }
         (self.since_count, self.since_bytes) = (0, 0);
+        self.covered = self.state.position().index;
         match self.state.snapshot() {
             Ok(whole) => {
                 self.saving = true;

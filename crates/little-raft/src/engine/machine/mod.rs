@@ -5,3 +5,4 @@ pub(in crate::engine) mod digests;
 pub(in crate::engine) mod group_clock;
 pub(in crate::engine) mod replicated;
 pub(in crate::engine) mod sessions;
+pub(in crate::engine) mod skips;

@@ -9,10 +9,12 @@ use little_raft_core::{Base, Codec, Entry as LogEntry, EntryKind, Position};
 
 use crate::engine::machine::digests::{DigestCommand, Digests, Taken};
 use crate::engine::machine::sessions::{SessionCommand, Sessions};
+use crate::engine::machine::skips::SkipCommand;
 use crate::engine::snapshots::pieces::{self, Whole};
 use crate::engine::waiting::outcome::{Ended, Outcome};
-use crate::error::StopReason;
+use crate::error::{ProposeError, StopReason};
 use crate::session::Once;
+use crate::skip::EntryId;
 use crate::state_machine::{Entry, LibraryState, ResponseCodec, StateMachine};
 
 /// The replicated state.
@@ -27,6 +29,10 @@ pub struct Replicated<M> {
     /// A digest that nobody was told of yet.
     taken: Option<Taken>,
     is_durable: bool,
+    /// The entries that the group has decided to skip.
+    pub(super) to_skip: Vec<EntryId>,
+    /// The entry whose commands the machine is applying.
+    pub(super) applying: Option<EntryId>,
 }
 
 impl<M: StateMachine> Replicated<M> {
@@ -40,6 +46,8 @@ impl<M: StateMachine> Replicated<M> {
             sessions_max,
             digests: Digests::default(),
             taken: None,
+            to_skip: Vec::new(),
+            applying: None,
         }
     }
 
@@ -56,6 +64,11 @@ impl<M: StateMachine> Replicated<M> {
     /// Whether the replicas have anything to compare.
     pub fn is_comparison_due(&self) -> bool {
         self.digests.is_comparison_due()
+    }
+
+    /// The index of the last entry that was skipped, or zero.
+    pub fn last_skipped(&self) -> u64 {
+        self.sessions.last_skipped()
     }
 
     /// Whether the machine keeps itself.
@@ -144,6 +157,10 @@ impl<M: StateMachine> Replicated<M> {
         if entry.kind != EntryKind::Digest {
             self.digests.state_changed();
         }
+        if self.to_skip.contains(&EntryId::of(entry)) {
+            self.sessions.skip(new.index, once_of(entry));
+            return Ok(Some(Err(ProposeError::Skipped)));
+        }
         Ok(match entry.kind {
             EntryKind::Noop => None,
             EntryKind::Membership => {
@@ -164,6 +181,10 @@ impl<M: StateMachine> Replicated<M> {
                 }
                 None
             }
+            EntryKind::Skip => {
+                self.check_skipped(entry)?;
+                None
+            }
             kind => Some(Ok(self.apply_commands(entry, kind, &entry.payload)?)),
         })
     }
@@ -176,7 +197,8 @@ impl<M: StateMachine> Replicated<M> {
     ) -> Result<Outcome<M::Response>, StopReason> {
         let (position, time) = (entry.position, self.sessions.tell_time(entry.time));
         let mut apply = |command| self.machine.apply(Entry::new(position, time, command));
-        match kind {
+        self.applying = Some(EntryId::of(entry));
+        let outcome = match kind {
             EntryKind::Command => Ok(Outcome::Response(apply(payload))),
             EntryKind::Commands => {
                 let commands = Vec::<Bytes>::from_bytes(payload.clone());
@@ -184,6 +206,19 @@ impl<M: StateMachine> Replicated<M> {
                 Ok(Outcome::Responses(commands.iter().map(apply).collect()))
             }
             _ => Err(unreadable("command", position)),
+        };
+        self.applying = None;
+        outcome
+    }
+
+    /// Stops a replica that has applied an entry which the group skips.
+    fn check_skipped(&self, entry: &LogEntry) -> Result<(), StopReason> {
+        let command = SkipCommand::from_bytes(entry.payload.clone());
+        match command.map_err(|_| unreadable("skip", entry.position))? {
+            SkipCommand::Decide(entry) if !self.sessions.has_skipped(entry.position.index) => {
+                Err(StopReason::NotSkipped { entry })
+            }
+            _ => Ok(()),
         }
     }
 
@@ -247,6 +282,17 @@ impl<M: StateMachine> Replicated<M> {
                 Ok(Ok(outcome))
             }
         }
+    }
+}
+
+/// Returns the name that an entry's command has in its session.
+fn once_of(entry: &LogEntry) -> Option<Once> {
+    match (
+        entry.kind,
+        SessionCommand::from_bytes(entry.payload.clone()),
+    ) {
+        (EntryKind::Session, Ok(SessionCommand::Once(once, ..))) => Some(once),
+        _ => None,
     }
 }
 

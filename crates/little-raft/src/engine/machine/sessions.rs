@@ -1,5 +1,5 @@
-//! Which commands were proposed under sessions, what they were answered, and how late it is: a part of the replicated
-//! state, the same on every replica at one index, and in every snapshot (P56).
+//! Which commands were proposed under sessions, what they were answered, which entries were skipped, and how late it is: a part
+//! of the replicated state, the same on every replica at one index, and in every snapshot (P56).
 
 use std::collections::BTreeMap;
 
@@ -39,6 +39,15 @@ pub struct Sessions {
     bytes: usize,
     /// The latest time that an entry had.
     time: u64,
+    /// The entries that were skipped, in the order of the log. Each needs an operator's command, so they are few.
+    skipped: Vec<Skipped>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Skipped {
+    index: u64,
+    /// The name of the entry's command, if it was proposed under a session.
+    once: Option<Once>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,10 +86,26 @@ impl Sessions {
         }
     }
 
+    /// Notes that the entry at `index` is skipped. Further attempts at its command are refused.
+    pub fn skip(&mut self, index: u64, once: Option<Once>) {
+        self.skipped.push(Skipped { index, once });
+    }
+
+    /// Whether the entry at `index` was skipped.
+    pub fn has_skipped(&self, index: u64) -> bool {
+        self.skipped.iter().any(|it| it.index == index)
+    }
+
+    /// The index of the last entry that was skipped, or zero.
+    pub fn last_skipped(&self) -> u64 {
+        self.skipped.last().map_or(0, |it| it.index)
+    }
+
     /// An attempt at a command, by the entry at `index`: the first attempt's response, or none if this is the first.
     ///
     /// # Errors
-    /// If the session, or its number, is not known any more or is taken by another command. Nothing may be applied then.
+    /// If the session, or its number, is not known any more or is taken by another command, or if the command was skipped.
+    /// Nothing may be applied then.
     pub fn attempt(
         &mut self,
         index: u64,
@@ -90,6 +115,10 @@ impl Sessions {
         let Once {
             session, number, ..
         } = once;
+        let mut skipped = self.skipped.iter().filter_map(|it| it.once);
+        if skipped.any(|it| (it.session, it.number) == (session, number)) {
+            return Err(ProposeError::Skipped);
+        }
         let known = self.by_id.get_mut(&session);
         let known = known.ok_or(ProposeError::SessionExpired { session })?;
         self.by_use.remove(&known.used);
@@ -169,6 +198,10 @@ codec_struct! {
     Answered { checksum, response }
 }
 
+codec_struct! {
+    Skipped { index, once }
+}
+
 impl Codec for Known {
     fn encode(&self, out: &mut BytesMut) {
         self.used.encode(out);
@@ -188,6 +221,9 @@ impl Codec for Sessions {
     fn encode(&self, out: &mut BytesMut) {
         encode_map(&self.by_id, out);
         self.time.encode(out);
+        if !self.skipped.is_empty() {
+            self.skipped.encode(out);
+        }
     }
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let by_id: BTreeMap<u64, Known> = decode_map(input)?;
@@ -195,6 +231,10 @@ impl Codec for Sessions {
             // Older snapshots have no time, and end here.
             time: match input.is_empty() {
                 true => 0,
+                false => Codec::decode(input)?,
+            },
+            skipped: match input.is_empty() {
+                true => Vec::new(),
                 false => Codec::decode(input)?,
             },
             by_use: by_id.iter().map(|(id, known)| (known.used, *id)).collect(),

@@ -35,6 +35,10 @@ pub(in crate::engine) struct Compaction {
     next_mark: u64,
     /// The free space of the log's disk, if it is known.
     pub free_bytes: Option<u64>,
+    /// The index of the last entry that the state machine has skipped, or zero.
+    pub skipped: u64,
+    /// The index up to which a durable machine has stored its state.
+    stored: u64,
 }
 
 impl Compaction {
@@ -56,6 +60,8 @@ impl Compaction {
             marks: VecDeque::new(),
             next_mark: 0,
             free_bytes: None,
+            skipped: 0,
+            stored: 0,
         };
         compaction.next_mark = compaction.step_bytes();
         // Only the newest entries were read: those before them are taken to be as long.
@@ -76,6 +82,7 @@ impl Compaction {
 
     /// All up to `index` survives a crash in a durable machine, which needs no log below that.
     pub fn stored(&mut self, index: u64) {
+        self.stored = index;
         let tail = index.saturating_sub(self.config.tail_entries);
         let tail = tail.max(self.mark_before(self.config.tail_bytes));
         self.free = self.free.max(tail.min(index));
@@ -104,6 +111,11 @@ impl Compaction {
             follower.match_index.max(least)
         });
         let index = held.fold(self.free, u64::min);
+        // A follower would fail at a skipped entry. So that leaves the log at once, and the follower gets a snapshot.
+        let kept = self.saved.iter().copied().fold(self.stored, u64::max);
+        if self.cut < self.skipped && self.skipped <= kept {
+            return Some(self.cut_at(index.max(self.skipped)));
+        }
         let is_due = index > self.cut && self.is_worth_it(index);
         is_due.then(|| self.cut_at(index))
     }
@@ -229,6 +241,15 @@ mod tests {
             log.free_bytes = Some((disk - left) * MIB as u64);
         }
         assert!(log.cut < 175, "it takes what it may: {}", log.cut);
+    }
+
+    #[test]
+    fn a_skipped_entry_leaves_the_log_with_the_first_snapshot_behind_it() {
+        let mut log = new();
+        log.skipped = 7;
+        assert_eq!(log.due(receiving(0).into_iter()), None);
+        log.saved(9);
+        assert_eq!(log.due(receiving(0).into_iter()), Some(7));
     }
 
     /// Otherwise each start would add a whole tail to the log.

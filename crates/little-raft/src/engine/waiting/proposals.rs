@@ -320,6 +320,7 @@ mod tests {
             taken: None,
             is_comparison_due: false,
             wake_at: None,
+            skipped: 0,
         };
         waits.applied(applied, &mut ended);
         ended.wake_all();

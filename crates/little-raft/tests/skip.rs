@@ -1,0 +1,321 @@
+//! An operator skips an entry at which the state machines panic.
+
+mod common;
+
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use common::durable::{Counter, Disk};
+use common::{BOUND, Bound, Dir, Journal, outcome, response, stop, timing, until};
+use little_raft::builtin::MemoryCluster;
+use little_raft::error::{ProposeError, StopReason};
+use little_raft::event::Event;
+use little_raft::skip::{EntryId, SkipError, skip_entry};
+use little_raft::state_machine::LibraryState;
+use little_raft::{
+    Builder, Entry, MemberChange, Position, ProposeOptions, Replica, StateMachine, Timing,
+};
+
+/// Replicas with data directories.
+struct Group {
+    hub: MemoryCluster,
+    dir: Dir,
+    count: u64,
+    _bound: Bound,
+}
+
+impl Group {
+    fn new(name: &str, count: u64) -> Self {
+        Self {
+            hub: MemoryCluster::new(),
+            dir: Dir::new(&format!("skip-{name}")),
+            count,
+            _bound: Bound::new(),
+        }
+    }
+
+    fn dir(&self, id: u64) -> PathBuf {
+        self.dir.0.join(id.to_string())
+    }
+
+    fn builder<M: StateMachine>(&self, id: u64) -> Builder<M> {
+        Replica::builder(id)
+            .members((1..=self.count).map(|id| (id, format!("place {id}"))))
+            .timing(timing())
+            .timeout(BOUND)
+            .data_dir(self.dir(id))
+            .cluster(self.hub.link(id))
+    }
+
+    fn start(&self, id: u64) -> Replica<Journal> {
+        self.builder(id)
+            .start(Journal::default())
+            .expect("it starts")
+    }
+
+    /// Starts a replica whose state machine can apply the command `panic`.
+    fn start_mended(&self, id: u64) -> Replica<Journal> {
+        self.builder(id).start(mended()).expect("it starts")
+    }
+
+    /// Starts three replicas that have applied the command `before`.
+    fn three(&self) -> [Replica<Journal>; 3] {
+        let three = [1, 2, 3].map(|id| self.start(id));
+        assert!(outcome(three[0].propose_once("before", BOUND)).is_ok());
+        for replica in &three {
+            assert_eq!(commands(replica), ["before"]);
+        }
+        three
+    }
+
+    /// Proposes the command `panic`, and waits until these replicas have all stopped at it.
+    fn poison(&self, replicas: Vec<Replica<Journal>>) -> EntryId {
+        drop(replicas[0].propose_once("panic", BOUND));
+        self.all_fail(replicas)
+    }
+
+    /// A replica may stop before it has told the others that the entry is committed. So those that have stopped run again, as under a
+    /// service manager, until each has failed.
+    fn all_fail(&self, mut replicas: Vec<Replica<Journal>>) -> EntryId {
+        let mut entries = vec![None; replicas.len()];
+        until("all have failed", || {
+            for (replica, entry) in replicas.iter_mut().zip(&mut entries) {
+                if replica.stopped().is_some() {
+                    *entry = Some(failure(replica));
+                    *replica = self.start(replica.id().0);
+                }
+            }
+            entries.iter().all(Option::is_some).then_some(())
+        });
+        replicas
+            .iter()
+            .for_each(|it| assert_eq!(Some(failure(it)), entries[0]));
+        entries[0].expect("all have failed")
+    }
+
+    fn skip(&self, id: u64, entry: EntryId) {
+        skip_entry(self.dir(id), entry).expect("it has stopped there");
+    }
+}
+
+fn mended() -> Journal {
+    Journal {
+        mended: true,
+        ..Journal::default()
+    }
+}
+
+/// Waits until the replica has stopped at a command, and has freed its directory.
+fn failure<M: StateMachine>(replica: &Replica<M>) -> EntryId {
+    until("it stops", || replica.stopped());
+    match outcome(replica.stop()) {
+        Err(StopReason::Command { entry, .. }) => entry,
+        other => panic!("it has ended with {other:?}"),
+    }
+}
+
+fn commands(replica: &Replica<Journal>) -> Vec<String> {
+    until("a read", || {
+        outcome(replica.read(|it| it.commands.clone())).ok()
+    })
+}
+
+#[test]
+fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restarts() {
+    let group = Group::new("all", 3);
+    let [one, two, three] = group.three();
+    stop([three]);
+    let entry = group.poison(vec![one, two]);
+    let [one, two] = [1, 2].map(|id| {
+        group.skip(id, entry);
+        group.start(id)
+    });
+    assert!(outcome(one.propose_once("after", BOUND)).is_ok());
+    for replica in [&one, &two] {
+        assert_eq!(commands(replica), ["before", "after"]);
+        outcome(replica.take_snapshot()).expect("it is taken");
+    }
+
+    let three = group.start(3);
+    assert_eq!(commands(&three), ["before", "after"]);
+    let members = (1..=4).map(|id: u64| (id, format!("place {id}")));
+    let four = group.builder(4).join_once_added(members);
+    let four = four.cluster_id(one.cluster_id()).start(Journal::default());
+    let four = four.expect("it starts");
+    outcome(one.change_members(MemberChange::new().add(4, "place 4"))).expect("it is added");
+    assert_eq!(commands(&four), ["before", "after"]);
+
+    stop([one, two, three, four]);
+    for replica in &[1, 2, 3].map(|id| group.start(id)) {
+        assert_eq!(commands(replica), ["before", "after"]);
+    }
+}
+
+#[test]
+fn a_replica_that_has_stopped_at_the_entry_follows_the_majority() {
+    let group = Group::new("follows", 3);
+    let entry = group.poison(group.three().into());
+    let [one, _two] = [1, 2].map(|id| {
+        group.skip(id, entry);
+        group.start(id)
+    });
+    assert_eq!(commands(&one), ["before"]);
+    // Its program could apply the entry by now. Its long election timeout gives it time to hear of the skip.
+    let election = Duration::from_secs(5);
+    let three = group.builder(3).timing(Timing {
+        election,
+        ..timing()
+    });
+    assert_eq!(
+        commands(&three.start(mended()).expect("it starts")),
+        ["before"]
+    );
+}
+
+#[test]
+fn one_replica_skips_nothing_that_the_majority_has_applied() {
+    let group = Group::new("minority", 3);
+    let (one, two, three) = (group.start_mended(1), group.start_mended(2), group.start(3));
+    assert!(outcome(one.propose_once("panic", BOUND)).is_ok());
+    let entry = failure(&three);
+    let refused = skip_entry(group.dir(1), entry);
+    assert!(
+        matches!(refused, Err(SkipError::NotFailed { .. })),
+        "{refused:?}"
+    );
+    group.skip(3, entry);
+    let (tell, told) = mpsc::channel();
+    let three = group.builder(3).observer(move |event| {
+        if let Event::Setback(text) = event {
+            drop(tell.send(text.clone()));
+        }
+    });
+    let three = three.start(Journal::default()).expect("it starts");
+    let said = told.recv_timeout(BOUND).expect("it says what it waits for");
+    assert!(said.contains("until a majority has agreed"), "{said}");
+    assert!(outcome(one.propose_once("after", BOUND)).is_ok());
+    assert_eq!(commands(&two), ["panic", "after"]);
+    assert!(three.status().applied < entry.position.index);
+}
+
+#[test]
+fn a_replica_that_has_applied_a_skipped_entry_stops() {
+    let group = Group::new("applied", 3);
+    let (one, two, three) = (group.start(1), group.start(2), group.start_mended(3));
+    drop(three.propose_once("panic", BOUND));
+    let entry = group.all_fail(vec![one, two]);
+    let [one, two] = [1, 2].map(|id| group.start(id));
+    until("it is applied", || {
+        (three.status().applied >= entry.position.index).then_some(())
+    });
+    assert_eq!([failure(&one), failure(&two)], [entry; 2]);
+    let [one, _two] = [1, 2].map(|id| {
+        group.skip(id, entry);
+        group.start(id)
+    });
+    let reason = until("it stops", || three.stopped());
+    assert_eq!(reason, StopReason::NotSkipped { entry });
+    assert!(commands(&one).is_empty());
+}
+
+#[test]
+fn a_skip_needs_the_very_entry_and_is_refused_once_that_is_applied() {
+    let group = Group::new("named", 1);
+    let replica = group.start(1);
+    assert_eq!(
+        outcome(replica.propose("panic")),
+        Err(ProposeError::Unknown)
+    );
+    let entry = failure(&replica);
+    let Position { index, term } = entry.position;
+    let at = |position| EntryId { position, ..entry };
+    let checksum = !entry.checksum;
+    let is_refused = |entry| {
+        matches!(
+            skip_entry(group.dir(1), entry),
+            Err(SkipError::NotFailed { .. })
+        )
+    };
+    assert!(is_refused(at(Position::new(index - 1, term))));
+    assert!(is_refused(at(Position::new(index, term + 1))));
+    assert!(is_refused(EntryId { checksum, ..entry }));
+    assert_eq!(commands(&group.start_mended(1)), ["panic"]);
+    assert!(is_refused(entry));
+}
+
+#[test]
+fn a_retry_in_a_session_is_told_of_the_skip_and_stops_nobody() {
+    let group = Group::new("session", 1);
+    let replica = group.start(1);
+    let mut session = outcome(replica.register_session()).expect("it is registered");
+    let (bad, good) = (session.once(), session.once());
+    let propose = |replica: &Replica<Journal>, command: &'static str, once| {
+        response(replica.propose_with(command, ProposeOptions::new().once(once)))
+    };
+    assert_eq!(propose(&replica, "panic", bad), Err(ProposeError::Unknown));
+    group.skip(1, failure(&replica));
+    // The second start has the skip from a snapshot.
+    for _ in 0..2 {
+        let replica = group.start(1);
+        assert_eq!(propose(&replica, "panic", bad), Err(ProposeError::Skipped));
+        assert_eq!(propose(&replica, "good", good), Ok(1));
+        outcome(replica.take_snapshot()).expect("it is taken");
+        stop([replica]);
+    }
+}
+
+/// A durable counter that panics at the command `panic`, after it has counted it.
+struct Fragile(Counter);
+
+impl StateMachine for Fragile {
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    fn apply(&mut self, entry: Entry<'_>) -> u64 {
+        let count = self.0.apply(entry);
+        assert_ne!(entry.command, "panic");
+        count
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        self.0.snapshot()
+    }
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        self.0.restore(snapshot)
+    }
+    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+        self.0.commit(upto, library)
+    }
+    fn durable(&self) -> Option<(Position, LibraryState)> {
+        self.0.durable()
+    }
+}
+
+#[test]
+fn nothing_stays_of_commands_that_were_proposed_together_with_a_skipped_one() {
+    let (group, disk) = (Group::new("together", 1), Disk::default());
+    let start = |builder: Builder<Fragile>, disk| {
+        builder
+            .start(Fragile(Counter::open(disk)))
+            .expect("it starts")
+    };
+    let mut replica = start(group.builder(1), &disk);
+    for count in [1, 2] {
+        assert_eq!(outcome(replica.propose("+")), Ok(count));
+        assert!(
+            outcome(replica.propose_together(["+", "panic", "+"], ProposeOptions::new())).is_err()
+        );
+        group.skip(1, failure(&replica));
+        replica = start(group.builder(1), &disk);
+    }
+    assert_eq!(outcome(replica.propose("+")), Ok(3));
+
+    let empty = Disk::default();
+    let joins = group
+        .builder(2)
+        .join_once_added([(1, "place 1"), (2, "place 2")]);
+    let two = start(joins.cluster_id(replica.cluster_id()), &empty);
+    outcome(replica.change_members(MemberChange::new().add(2, "place 2"))).expect("it is added");
+    assert_eq!(outcome(two.read(|it| it.0.count)), Ok(3));
+}

@@ -1,0 +1,76 @@
+//! The command `skip`. No known command makes the store panic, so the library's tests show the skip itself.
+
+use std::io::{self, Read};
+use std::path::Path;
+use std::process::{Command, Output};
+
+use little_raft::builtin::MemoryCluster;
+use little_raft::error::StopReason;
+use little_raft::{Entry, Replica, StateMachine};
+use little_raft_server::data_dir::log_dir;
+use little_raft_server::serve::ServeError;
+
+use crate::bound::output;
+use crate::common::Folder;
+
+/// A state machine that counts commands, and panics at an empty one.
+struct Fragile(u64);
+
+impl StateMachine for Fragile {
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    fn apply(&mut self, entry: Entry<'_>) -> u64 {
+        assert!(!entry.command.is_empty());
+        self.0 += 1;
+        self.0
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn start(data_dir: &Path) -> Replica<Fragile> {
+    let replica = Replica::builder(1).members([(1, "here")]);
+    let replica = replica.cluster(MemoryCluster::new().link(1));
+    let replica = replica.timeout(std::time::Duration::from_secs(60));
+    replica
+        .data_dir(log_dir(data_dir))
+        .start(Fragile(0))
+        .expect("it starts")
+}
+
+/// Runs a command line in a shell, with our program.
+fn run(line: &str) -> Output {
+    let line = line.replacen("little-raft", "\"$0\"", 1);
+    output(Command::new("/bin/sh").args(["-c", &line, env!("CARGO_BIN_EXE_little-raft")]))
+}
+
+#[test]
+fn the_command_in_the_message_skips_that_entry_and_no_other() {
+    let folder = Folder::new();
+    let data_dir = folder.0.join("a member's data");
+    let replica = start(&data_dir);
+    assert_eq!(replica.propose("one").wait(), Ok(1));
+    assert!(replica.propose("").wait().is_err());
+    drop(
+        replica
+            .status_when(|status| status.stopped.is_some())
+            .wait(),
+    );
+    let Err(reason @ StopReason::Command { .. }) = replica.stop().wait() else {
+        panic!("it has not stopped at the command");
+    };
+    let message = ServeError::stopped(reason, &data_dir).to_string();
+    let line = message.lines().last().expect("it has a command");
+
+    let refused = run(&line.replace('@', "0@"));
+    assert_eq!(refused.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("has not stopped at entry"));
+    let agreed = run(line);
+    assert!(agreed.status.success(), "{message}: {agreed:?}");
+    assert_eq!(start(&data_dir).propose("two").wait(), Ok(2));
+}
