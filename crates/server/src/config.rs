@@ -23,6 +23,7 @@ pub mod go_flags;
 mod limits;
 mod peer_certificates;
 mod retention;
+mod spelling;
 mod urls;
 
 use crate::data_dir::recorded;
@@ -35,6 +36,7 @@ pub use founders::{Founder, MemberArgs};
 pub(crate) use founders::{names, replica_id};
 pub use peer_certificates::PeerCertificateArgs;
 pub use retention::{CompactionMode, Retention};
+pub(crate) use spelling::{is_same, is_same_place};
 pub use urls::Address;
 pub(crate) use urls::{authority, listed, parse, single};
 use urls::{resolve, several, socket};
@@ -406,12 +408,20 @@ fn peer_addresses(listens: &[&str]) -> Result<Vec<SocketAddr>, ConfigError> {
     let resolved = listens
         .iter()
         .map(|url| resolve(flag, authority(flag, url)?));
-    resolved.collect()
+    // A port can be opened only once, whatever its names are.
+    let mut addresses = Vec::new();
+    for address in resolved {
+        let address = address?;
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+    Ok(addresses)
 }
 
 /// Checks that all members speak TLS with each other, or none.
 fn check_schemes(listens: &[&str], members: &[Founder]) -> Result<(), ConfigError> {
-    let is_tls = |url: &str| url.trim().starts_with("https://");
+    let is_tls = |url: &str| url.trim().to_ascii_lowercase().starts_with("https://");
     let members = members.iter().map(|it| &it.peer_url[..]);
     let mut all = listens.iter().copied().chain(members);
     match all.find(|url| is_tls(url) != is_tls(listens[0])) {

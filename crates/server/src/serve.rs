@@ -3,6 +3,7 @@
 mod announce;
 mod compactor;
 mod early;
+mod expected;
 pub mod lessor;
 mod page;
 mod parent;
@@ -196,10 +197,11 @@ fn serve_with(args: &ServeArgs) -> Result<(), ServeError> {
     for warning in unused.into_iter().chain(environment::warnings(variables())) {
         tracing::warn!("{warning}");
     }
-    let config = Config {
+    let mut config = Config {
         cable,
         ..Config::new(args)?
     };
+    expected::take_id(&mut config);
     let threads =
         std::thread::available_parallelism().map_or(RUNTIME_THREADS_MIN, |count| count.get());
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -213,7 +213,7 @@ fn refuse_used(
         .members
         .iter()
         .filter(|it| Some(it.id) != by_others_than);
-    match others.any(|it| it.address == address) {
+    match others.any(|it| config::is_same(&it.address, address)) {
         true => Err(status::peer_urls_exist()),
         false => Ok(()),
     }

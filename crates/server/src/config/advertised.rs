@@ -10,7 +10,7 @@ use super::urls::Url;
 pub(super) fn url(listens: Url<'_>, own: &Founder) -> String {
     let scheme = if listens.is_tls { "https" } else { "http" };
     let (host, port) = halves(listens.authority);
-    if !["0.0.0.0", "[::]"].contains(&host) {
+    if !literal(host).is_some_and(|it| it.is_unspecified()) {
         return format!("{scheme}://{host}:{port}");
     }
     let (peer_host, _) = halves(&own.peer_address);
@@ -27,8 +27,12 @@ fn halves(authority: &str) -> (&str, &str) {
 
 /// Returns whether only this machine reaches itself at `host`.
 pub(crate) fn is_loopback(host: &str) -> bool {
-    let address: Result<IpAddr, _> = host.trim_matches(['[', ']']).parse();
-    address.map_or(host == "localhost", |address| address.is_loopback())
+    let is_localhost = host.eq_ignore_ascii_case("localhost");
+    literal(host).map_or(is_localhost, |address| address.is_loopback())
+}
+
+fn literal(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
 }
 
 /// Returns the address from which this machine sends to others.
@@ -59,6 +63,7 @@ mod tests {
         for (listens, published) in [
             ("http://0.0.0.0:2379", "http://db1:2379"),
             ("https://[::]:2379", "https://db1:2379"),
+            ("https://[0::0]:2379", "https://db1:2379"),
             ("http://10.0.0.1:2379", "http://10.0.0.1:2379"),
         ] {
             let listens = parse("--listen-client-urls", listens).expect("it is a URL");

@@ -83,7 +83,7 @@ pub enum ConfigError {
     },
     /// Two flags disagree about this replica's peer URL.
     #[error(
-        "--initial-cluster has {name}={in_cluster}, but --initial-advertise-peer-urls is {advertised}; make them the same"
+        "--initial-cluster has {name}={in_cluster}, but --initial-advertise-peer-urls is {advertised}; both must lead to the same address and port"
     )]
     OtherPeerUrl {
         /// This replica's name.

@@ -7,6 +7,7 @@ use clap::Args;
 use little_raft::ReplicaId;
 use little_raft::storage::Identity;
 
+use super::spelling::{is_same, is_same_place, usual};
 use super::{ConfigError, authority, listed, single};
 
 /// The identity of a replica and the founders of its cluster.
@@ -78,6 +79,7 @@ impl MemberArgs {
         };
         let named = self.initial_cluster.iter().flat_map(|it| listed(it));
         let named = named.filter_map(|entry| founder_in(entry).ok());
+        let named = named.map(|named| as_recorded(named, identity));
         let others = named.filter(|it| it.id != id && it.name != own.name);
         let all = [own.clone()].into_iter().chain(others).collect();
         Ok((own, all))
@@ -92,6 +94,7 @@ impl MemberArgs {
 fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<Founder>, ConfigError> {
     let alone = format!("{}={own_url}", args.name);
     let text = args.initial_cluster.as_ref().unwrap_or(&alone);
+    let own_address = authority("--initial-advertise-peer-urls", own_url)?;
     let mut by_id = BTreeMap::new();
     for entry in listed(text) {
         let founder = founder_in(entry)?;
@@ -99,7 +102,8 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<Founder>, ConfigError> {
         if !founder.name.is_empty() && by_id.values().any(is_called_so) {
             return Err(ConfigError::Twice { what: founder.name });
         }
-        if founder.name == args.name && founder.id != replica_id(own_url) {
+        // The id comes from --initial-cluster, which is the same on all members.
+        if founder.name == args.name && !is_same_place(&founder.peer_address, own_address) {
             return Err(ConfigError::OtherPeerUrl {
                 name: founder.name,
                 in_cluster: founder.peer_url,
@@ -132,6 +136,16 @@ fn founder_in(entry: &str) -> Result<Founder, ConfigError> {
     })
 }
 
+/// Gives a founder the id that is recorded for its address.
+fn as_recorded(founder: Founder, identity: &Identity) -> Founder {
+    let mut recorded = identity.founders.iter();
+    let recorded = recorded.find(|it| is_same(&it.address, &founder.peer_address));
+    Founder {
+        id: recorded.map_or(founder.id, |it| it.id),
+        ..founder
+    }
+}
+
 fn not_in_cluster(args: &MemberArgs, founders: &[Founder]) -> ConfigError {
     ConfigError::NotInCluster {
         name: args.name.clone(),
@@ -145,15 +159,13 @@ pub(crate) fn names(founders: &[Founder]) -> String {
     names.join(", ")
 }
 
-/// Returns the id of the member with this peer URL. It depends only on the host and port, so it is the same where a member is
-/// added and where that member starts, with TLS and without. A replica that joins doesn't need the cluster's token for it.
+/// Returns the id of the member with this peer URL. It depends only on the host and port, in their usual spelling. So it is the
+/// same where a member is added and where that member starts, with TLS and without.
+/// A replica that joins doesn't need the cluster's token for it.
 pub(crate) fn replica_id(peer_url: &str) -> ReplicaId {
     let url = peer_url.trim().trim_end_matches('/');
-    let hash = match url.strip_prefix("https://") {
-        Some(address) => hash(&format!("http://{address}")),
-        None => hash(url),
-    };
-    ReplicaId(hash.max(1))
+    let address = url.split_once("://").map_or(url, |(_, address)| address);
+    ReplicaId(hash(&format!("http://{}", usual(address))).max(1))
 }
 
 /// Hashes with FNV-1a, a basis of our own and a final mix. Ids must be the same forever, on every machine.

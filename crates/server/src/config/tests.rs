@@ -59,6 +59,52 @@ fn a_member_keeps_its_id_under_tls() {
 }
 
 #[test]
+fn all_spellings_of_an_address_give_one_id() {
+    for (usual, other) in [
+        ("http://[::1]:1", "http://[0:0:0:0:0:0:0:01]:1"),
+        ("http://[fe80::a]:1", "http://[FE80::A]:01/"),
+        ("http://db.example:1", "HTTPS://DB.Example.:01"),
+    ] {
+        assert_eq!(replica_id(usual), replica_id(other), "{other}");
+    }
+    let twice =
+        config(&["--initial-cluster=default=http://localhost:2380,b=http://h:1,c=http://H:01"]);
+    assert!(matches!(twice, Err(ConfigError::Twice { .. })));
+}
+
+#[test]
+fn the_own_url_may_be_spelled_otherwise_and_the_id_comes_from_the_list_of_founders() {
+    let with = |listed: &str, own: &str| {
+        let listed = format!("--initial-cluster=default={listed}");
+        config(&[&listed, "--initial-advertise-peer-urls", own])
+    };
+    for (listed, own) in [
+        ("http://[0:0:0:0:0:0:0:1]:1", "HTTP://[::1]:1"),
+        ("http://localhost:1", "http://127.0.0.1:1"),
+        ("http://127.0.0.1:1", "http://[::ffff:127.0.0.1]:1"),
+    ] {
+        assert_eq!(with(listed, own).expect(own).id, replica_id(listed));
+    }
+    for own in ["http://127.0.0.1:2", "http://127.0.0.2:1"] {
+        let other = with("http://localhost:1", own);
+        assert!(matches!(other, Err(ConfigError::OtherPeerUrl { .. })));
+    }
+}
+
+#[test]
+fn a_port_with_two_names_is_opened_once() {
+    let config = config(&[
+        "--listen-peer-urls=http://localhost:1,http://127.0.0.1:1",
+        "--listen-client-urls=http://[::1]:2,http://[0::1]:2",
+    ]);
+    let config = config.expect("it is right");
+    assert_eq!(
+        (config.peer_addresses.len(), config.client_ports.len()),
+        (1, 1)
+    );
+}
+
+#[test]
 fn a_comma_too_many_does_no_harm() {
     let config = config(&[
         "--initial-cluster=default=http://localhost:2380/, b=http://h:1,",

@@ -84,7 +84,8 @@ pub(crate) fn parse<'a>(flag: &'static str, url: &'a str) -> Result<Url<'a>, Con
     let authority = rest.strip_suffix('/').unwrap_or(rest);
     let (host, port) = authority.rsplit_once(':').ok_or_else(bad)?;
     let valid = is_host(host) && port.parse::<u16>().is_ok();
-    match scheme {
+    let scheme = scheme.to_ascii_lowercase();
+    match &scheme[..] {
         "http" | "https" if valid => Ok(Url {
             is_tls: scheme == "https",
             authority,

@@ -43,6 +43,7 @@ mod reserve;
 mod rights;
 mod serve;
 mod skip;
+mod spellings;
 mod terminal;
 mod tls;
 #[path = "../told/mod.rs"]

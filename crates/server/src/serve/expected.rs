@@ -1,0 +1,52 @@
+//! The first start of a member that was added: it finds the id that its cluster has given to it.
+//!
+//! That id comes from the URL in `member add`. The member's own flags may have a name where that URL has an address, or the other way
+//! round. So the member asks its cluster. A name only chooses among ids that the cluster has recorded: it never makes one.
+
+use std::time::Duration;
+
+use little_raft::Client;
+use little_raft::members::Member;
+
+use crate::config::{Config, is_same_place};
+
+/// The time for the cluster to list its members.
+const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Gives a replica that joins the id of the member that is expected at its address. It keeps the id from its flags if the cluster
+/// doesn't answer, or expects nobody there yet.
+pub(super) fn take_id(config: &mut Config) {
+    if config.has_begun || !config.joins {
+        return;
+    }
+    let members = members(config);
+    if members.iter().any(|it| it.id == config.id) {
+        return;
+    }
+    let Some(own) = config.founders.iter_mut().find(|it| it.id == config.id) else {
+        return;
+    };
+    // A member with a data directory is another replica.
+    let mut expected = members.iter().filter(|it| it.incarnation.is_none());
+    if let Some(member) = expected.find(|it| is_same_place(&it.address, &own.peer_address)) {
+        let (id, address) = (member.id, &member.address);
+        tracing::info!("this replica is the member {id}, which was added at {address}");
+        (config.id, own.id) = (id, id);
+        own.peer_address.clone_from(address);
+    }
+}
+
+fn members(config: &Config) -> Vec<Member> {
+    let others = config.founders.iter().filter(|it| it.id != config.id);
+    let addresses = config
+        .join_at
+        .iter()
+        .chain(others.map(|it| &it.peer_address));
+    let mut client = Client::new(addresses);
+    if let Some(tls) = &config.peer_tls {
+        client = client.tls(tls.clone());
+    }
+    // If nobody answers, the start of the replica says why.
+    let membership = client.members(ASK_TIMEOUT);
+    membership.map(|it| it.members).unwrap_or_default()
+}
