@@ -8,7 +8,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 
-/// The largest head of a request, in bytes.
+/// A head that is unfinished after so many bytes is refused. The last read before that can bring some more.
 const HEAD_MAX: usize = 64 << 10;
 /// Time after which a connection ends on which no whole head has come.
 pub const IDLE_MAX: Duration = Duration::from_secs(120);

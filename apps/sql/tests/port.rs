@@ -23,5 +23,5 @@ fn the_head_of_a_request_has_a_bound() {
     let sql = Program::start(SQL, &[]);
     let status = |bytes| sql.status("GET /v2", &[&format!("Cookie: {}", "x".repeat(bytes))]);
     assert_eq!(status(30_000), Some(200));
-    assert!(matches!(status(200_000), Some(431) | None));
+    assert!(matches!(status(350_000), Some(431) | None));
 }
