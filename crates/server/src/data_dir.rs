@@ -1,7 +1,8 @@
 //! The contents of a data directory: the log, and beside it the store of a full replica or the mark of a witness.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use little_raft::Storage;
@@ -98,7 +99,8 @@ pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
     let mark = data_dir.join("witness");
     match is_witness {
         true if store_file(data_dir).exists() => Err(DirError::HasData(data_dir.into())),
-        true => set(&mark).map_err(failed),
+        true if mark.exists() => Ok(()),
+        true => write(&mark, MARK).map_err(failed),
         false if mark.exists() => Err(DirError::IsWitness(data_dir.into())),
         false => Ok(()),
     }
@@ -112,6 +114,29 @@ pub(crate) fn make(dir: &Path) -> io::Result<()> {
     builder.recursive(true).create(dir)
 }
 
+/// Returns the options that open a file, or create it for its owner alone. Its directory may be open to others.
+pub(crate) fn private() -> OpenOptions {
+    let mut options = File::options();
+    options.read(true).write(true).create(true).mode(0o600);
+    options
+}
+
+/// Creates an empty file for its owner alone. A file with this name is removed first: others may have the right to read that one.
+pub(crate) fn create(path: &Path) -> io::Result<File> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        _ => private().create_new(true).open(path),
+    }
+}
+
+/// Writes a small file for its owner alone, and flushes it. A missing directory is created.
+pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
+    path.parent().map_or(Ok(()), make)?;
+    let mut file = create(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
 /// Renames a file or directory whose content is flushed, so that the new name survives a crash too.
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
@@ -122,15 +147,6 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 pub(crate) fn keep_name(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
-}
-
-fn set(mark: &Path) -> io::Result<()> {
-    if mark.exists() {
-        return Ok(());
-    }
-    let mut file = File::create(mark)?;
-    file.write_all(MARK.as_bytes())?;
-    file.sync_all()
 }
 
 #[cfg(all(test, unix))]

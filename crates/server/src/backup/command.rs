@@ -1,8 +1,7 @@
 //! The commands that save, check and restore backups of the store.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -101,7 +100,7 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let mut name = args.file.as_os_str().to_owned();
     name.push(".part");
     let part = PathBuf::from(name);
-    let mut out = create(&part).map_err(|error| of(&part, error))?;
+    let mut out = data_dir::create(&part).map_err(|error| of(&part, error))?;
     let received = receive_backup(connection, |piece| {
         out.write_all(&piece).map_err(|error| of(&part, error))
     });
@@ -121,13 +120,6 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     saved
 }
 
-/// Creates a file that only its owner can read: it gets all data of the store.
-fn create(path: &Path) -> io::Result<File> {
-    let mut options = File::options();
-    let options = options.read(true).write(true).create(true).truncate(true);
-    options.mode(0o600).open(path)
-}
-
 fn check(path: &Path) -> io::Result<Backup> {
     Backup::open(&BackupArgs {
         file: path.into(),
@@ -137,8 +129,7 @@ fn check(path: &Path) -> io::Result<Backup> {
 
 /// Writes the backup in the format of etcd, in place of its own file. That one is open, and goes when it is closed.
 fn convert(backup: Backup, path: &Path) -> io::Result<()> {
-    fs::remove_file(path)?;
-    let mut out = create(path)?;
+    let mut out = data_dir::create(path)?;
     backup.write_for_etcd(&mut out)?;
     out.sync_all()?;
     check(path).map(drop)

@@ -1,9 +1,9 @@
 //! TLS on the client port.
 
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fs, io};
 
 use little_raft_cli::pem::{FileError, certificates, key, provider, revoked};
 use rustix::net::{RecvFlags, recv};
@@ -176,8 +176,7 @@ fn make(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
     let made = rcgen::generate_simple_self_signed(names.clone());
     let made = made.map_err(|reason| TlsError::Make { names, reason })?;
     let write = |path: &Path, pem: String| {
-        let dir = path.parent().unwrap_or(Path::new("."));
-        let written = data_dir::make(dir).and_then(|()| fs::write(path, pem));
+        let written = data_dir::write(path, &pem);
         let path = path.into();
         written.map_err(|reason| TlsError::Keep { path, reason })
     };

@@ -1,7 +1,7 @@
 //! The store's file: a redb database with a table of records by revision, and a table with the position of the store.
 
 use std::cell::Cell;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -82,9 +82,7 @@ fn open_or_make(builder: &redb::Builder, path: &Path) -> Result<Database, Databa
         return builder.create(path);
     }
     let half_made = path.with_extension("new");
-    let mut options = File::options();
-    options.read(true).write(true).create(true).truncate(false);
-    let file = options.open(&half_made)?;
+    let file = data_dir::private().open(&half_made)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}
         // Another process creates the store at this moment, or has just renamed the file.

@@ -211,12 +211,7 @@ fn not_set_aside(path: &Path, error: &io::Error) {
 #[cfg(target_os = "linux")]
 fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
     use rustix::fs::{FallocateFlags, fallocate};
-    let mut options = File::options();
-    let file = options
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(path)?;
+    let file = crate::data_dir::private().open(path)?;
     let allocate = || fallocate(&file, FallocateFlags::empty(), 0, bytes);
     Ok(rustix::io::retry_on_intr(allocate)?)
 }

@@ -37,6 +37,7 @@ mod operations;
 mod page;
 mod past;
 mod played;
+mod private_files;
 mod range_stream;
 mod recover;
 mod reserve;
