@@ -84,6 +84,11 @@ pub(crate) fn store_file(data_dir: &Path) -> PathBuf {
     data_dir.join("store.redb")
 }
 
+/// Returns the file with the key that signs this member's simple tokens.
+pub(crate) fn token_key_file(data_dir: &Path) -> PathBuf {
+    data_dir.join("token.key")
+}
+
 /// Creates the directory, or checks that it belongs to the same kind of member. The log can check that too, but only
 /// once it has a member list, and by then there would be a store.
 pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {

@@ -324,7 +324,6 @@ async fn serve_store(
     tracing::info!(id = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");
     let announcing = announce(
         Arc::clone(&api),
-        own(config),
         config.peer_url.clone(),
         config.peer_addresses.clone(),
     );
@@ -450,9 +449,10 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
     })
 }
 
-fn tokens(config: &Config) -> Result<Tokens, JwtError> {
+fn tokens(config: &Config) -> Result<Tokens, ServeError> {
+    let (dir, ttl) = (&config.data_dir, config.auth_token_ttl);
     Ok(match &config.auth_token {
-        AuthToken::Simple => Tokens::Simple(Simple::new(config.auth_token_ttl)),
+        AuthToken::Simple => Tokens::Simple(Simple::open(config.id, dir, ttl)?.into()),
         AuthToken::Jwt(args) => Tokens::Jwt(Jwt::new(args.clone())?.into()),
     })
 }
@@ -510,24 +510,20 @@ fn group<M: StateMachine>(
         })
 }
 
-/// Returns the attributes that this replica publishes about itself.
-fn own(config: &Config) -> MemberAttributes {
-    MemberAttributes {
-        id: config.id.0,
-        name: config.name.clone(),
-        client_urls: config.client_urls.clone(),
-    }
-}
-
 fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
     let founders = config.founders.iter().filter(|_| !config.joins);
     let founders = founders.map(|founder| MemberAttributes {
         id: founder.id.0,
         name: founder.name.clone(),
-        client_urls: Vec::new(),
+        ..MemberAttributes::default()
     });
-    let all = founders.chain([own(config)]);
-    all.map(|it| (it.id, it)).collect()
+    let own = MemberAttributes {
+        id: config.id.0,
+        name: config.name.clone(),
+        client_urls: config.client_urls.clone(),
+        token_key: None,
+    };
+    founders.chain([own]).map(|it| (it.id, it)).collect()
 }
 
 /// The answers to clients, the pages about this server alone, and the page that shows the group.

@@ -18,8 +18,8 @@ use little_raft_api::etcdserverpb::{
 };
 use tonic::{Request, Response, Status};
 
+use super::Api;
 use super::callers::caller;
-use super::{Api, random};
 use crate::command::command::Kind;
 use crate::command::{Auth as Users, EnableAuth};
 use crate::status::{refused, stopped};
@@ -45,8 +45,7 @@ impl Auth for Api {
         &self,
         request: Request<AuthEnableRequest>,
     ) -> Result<Response<AuthEnableResponse>, Status> {
-        let secret = random::bytes::<32>()?.to_vec().into();
-        let enable = |_| Kind::EnableAuth(EnableAuth { secret });
+        let enable = |_| Kind::EnableAuth(EnableAuth {});
         let header = self.manage(request, enable).await?;
         Ok(Response::new(AuthEnableResponse { header }))
     }
@@ -77,7 +76,7 @@ impl Auth for Api {
         match is_password(&auth, &name, password).await? {
             true => Ok(Response::new(AuthenticateResponse {
                 header,
-                token: self.tokens.make(&auth, &name)?,
+                token: self.token(&auth, &name).await?,
             })),
             false => Err(refused(AuthRefusal::Failed.into())),
         }

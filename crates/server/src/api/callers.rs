@@ -121,7 +121,7 @@ impl Api {
             Some(token) => {
                 let known = credentials.claims.get();
                 let read = || {
-                    let claims = self.tokens.claims(auth, token)?;
+                    let claims = self.claims(auth, token)?;
                     Some(credentials.claims.get_or_init(|| claims))
                 };
                 let caller = known.or_else(read).and_then(|claims| claims.caller(auth));

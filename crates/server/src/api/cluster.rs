@@ -192,7 +192,7 @@ impl Api {
         let known = MemberAttributes {
             id: id.0,
             name: name.into(),
-            client_urls: Vec::new(),
+            ..MemberAttributes::default()
         };
         self.engine.propose(Kind::Attributes(known)).await?;
         Ok(())

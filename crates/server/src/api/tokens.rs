@@ -1,23 +1,23 @@
 //! The tokens by which users are known once they have given their password.
-//!
-//! A simple token is signed with a secret of the whole cluster, so every member knows it, and none stores it.
 
 mod jwt;
+mod simple;
 
-use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
 pub use jwt::{Jwt, JwtError};
+pub use simple::Simple;
 
-use crate::command::{Auth, Caller};
+use super::Api;
+use crate::command::command::Kind;
+use crate::command::{Auth, Caller, MemberAttributes, TokenKey};
 
 /// The content of a token.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Claims {
     username: String,
     /// The revision of users and roles at which the password was right, as clients see it: they count from 1.
@@ -32,8 +32,8 @@ pub struct Claims {
 
 /// Makes tokens, and knows them again.
 pub enum Tokens {
-    /// They are signed with the cluster's secret.
-    Simple(Simple),
+    /// They are signed with a key of the member that has checked the password.
+    Simple(Box<Simple>),
     /// They are signed with keys that the operator gives.
     Jwt(Box<Jwt>),
 }
@@ -50,22 +50,55 @@ impl Tokens {
             ..Claims::default()
         };
         match self {
-            Self::Simple(_) => Ok(Simple::make(auth, claims)),
+            Self::Simple(simple) => Ok(simple.make(claims)),
             Self::Jwt(jwt) => jwt.make(claims),
         }
     }
+}
 
-    /// Returns the user of a token, unless the token is wrong or too old, or the user has another password now.
-    pub fn caller(&self, auth: &Auth, token: &str) -> Option<Caller> {
-        self.claims(auth, token)?.caller(auth)
+impl Api {
+    /// Returns the attributes that this member publishes about itself.
+    pub fn own_attributes(&self) -> MemberAttributes {
+        let token_key = match &self.tokens {
+            Tokens::Simple(simple) => Some(TokenKey {
+                public: simple.public_key(),
+                cluster_id: self.engine.cluster_id(),
+            }),
+            Tokens::Jwt(_) => None,
+        };
+        MemberAttributes {
+            token_key,
+            ..self.known[&self.id.0].clone()
+        }
+    }
+
+    /// Returns a token for a user whose password is right. A member that has just started may have to publish its key first.
+    pub(super) async fn token(&self, auth: &Auth, user: &str) -> Result<String, Status> {
+        let own = self.own_attributes();
+        let public = own.token_key.as_ref().map(|it| it.public.clone());
+        if public.is_some() && public != self.token_key(own.id) {
+            self.engine.propose(Kind::Attributes(own)).await?;
+        }
+        self.tokens.make(auth, user)
     }
 
     /// Returns the content of a token, unless the token is wrong or too old.
-    pub fn claims(&self, auth: &Auth, token: &str) -> Option<Claims> {
-        match self {
-            Self::Simple(simple) => simple.claims(auth, token),
-            Self::Jwt(jwt) => jwt.claims(token),
+    pub(super) fn claims(&self, auth: &Auth, token: &str) -> Option<Claims> {
+        match &self.tokens {
+            Tokens::Simple(simple) => {
+                let claims = simple.claims(token, |member| self.token_key(member))?;
+                (auth.since < claims.revision).then_some(claims)
+            }
+            Tokens::Jwt(jwt) => jwt.claims(token),
         }
+    }
+
+    /// Returns the key that checks the tokens of a member. A former member has none: anybody may have its disk now.
+    fn token_key(&self, member: u64) -> Option<Bytes> {
+        let key = self.reader.attributes().get(&member)?.token_key.clone()?;
+        let members = self.engine.status().members;
+        let is_member = members.iter().any(|it| it.id.0 == member);
+        (is_member && key.cluster_id == self.engine.cluster_id()).then_some(key.public)
     }
 }
 
@@ -77,57 +110,6 @@ impl Claims {
             user: self.username.clone(),
             auth_revision: auth.revision,
         })
-    }
-}
-
-/// Knows when simple tokens were last used here.
-pub struct Simple {
-    /// A token counts for so long after its last use.
-    ttl: Duration,
-    used: Mutex<HashMap<String, Instant>>,
-}
-
-impl Simple {
-    /// Lets each token count for the time `ttl` after its last use.
-    pub fn new(ttl: Duration) -> Self {
-        let used = Mutex::default();
-        Self { ttl, used }
-    }
-
-    fn make(auth: &Auth, claims: Claims) -> String {
-        let claims = Claims {
-            iat: Some(now()),
-            ..claims
-        };
-        let key = EncodingKey::from_secret(&auth.secret);
-        encode(&Header::new(Algorithm::HS256), &claims, &key).expect("a secret can sign anything")
-    }
-
-    fn claims(&self, auth: &Auth, token: &str) -> Option<Claims> {
-        let mut validation = Validation::new(Algorithm::HS256);
-        validation.required_spec_claims.clear();
-        validation.validate_exp = false;
-        let key = DecodingKey::from_secret(&auth.secret);
-        let claims = decode::<Claims>(token, &key, &validation).ok()?.claims;
-        let is_fresh = claims.iat? + self.ttl.as_secs() >= now();
-        self.is_in_use(token, is_fresh).then_some(claims)
-    }
-
-    /// Notes the use of a token, if it is fresh or was used not long ago.
-    fn is_in_use(&self, token: &str, is_fresh: bool) -> bool {
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = Instant::now();
-        let is_recent = |at: &Instant| now.duration_since(*at) < self.ttl;
-        if let Some(last) = used.get_mut(token) {
-            let counts = is_recent(last);
-            *last = if counts { now } else { *last };
-            return counts;
-        }
-        if is_fresh {
-            used.retain(|_, at| is_recent(at));
-            used.insert(token.to_owned(), now);
-        }
-        is_fresh
     }
 }
 

@@ -70,12 +70,8 @@ pub struct Caller {
     pub auth_revision: u64,
 }
 /// From now on, only users may do something.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EnableAuth {
-    /// Random bytes that sign the users' tokens.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub secret: ::prost::bytes::Bytes,
-}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EnableAuth {}
 /// The limits on the cost of a command for each member. The proposer sets them, so that all members refuse it alike.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Limits {
@@ -102,6 +98,18 @@ pub struct MemberAttributes {
     pub name: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "3")]
     pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "4")]
+    pub token_key: ::core::option::Option<TokenKey>,
+}
+/// The key that checks the simple tokens of one member. The key that signs them never leaves that member.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenKey {
+    /// The public half of an Ed25519 key.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub public: ::prost::bytes::Bytes,
+    /// The key counts only in this cluster, and not in one that is restored from a backup.
+    #[prost(uint64, tag = "2")]
+    pub cluster_id: u64,
 }
 /// The leader has seen the end of a lease. It proposes this under the condition that it still leads in the same term.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -154,8 +162,9 @@ pub struct Auth {
     pub users: ::prost::alloc::vec::Vec<User>,
     #[prost(message, repeated, tag = "4")]
     pub roles: ::prost::alloc::vec::Vec<Role>,
-    #[prost(bytes = "bytes", tag = "5")]
-    pub secret: ::prost::bytes::Bytes,
+    /// The revision at which rights last began to count. Simple tokens from before don't count.
+    #[prost(uint64, tag = "6")]
+    pub since: u64,
 }
 /// The form in which the store keeps what it has beside its keys.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,5 +1,5 @@
-//! Publishes a replica's name and client URLs. They go through the log, as etcd's member attributes do. A replica
-//! that isn't a member yet logs what it waits for.
+//! Publishes a replica's name, its client URLs, and the key that checks its tokens. They go through the log, as etcd's member
+//! attributes do. A replica that isn't a member yet logs what it waits for.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,17 +23,12 @@ const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Publishes this replica's attributes whenever the store lacks them, for as long as the replica runs. The group
 /// forgets them when a member is added under the same id.
-pub async fn announce(
-    api: Arc<Api>,
-    own: MemberAttributes,
-    peer_url: String,
-    listens: Vec<SocketAddr>,
-) {
+pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>) {
     let mut complain_at = Instant::now() + FIRST_COMPLAINT;
     let mut lost_at = Instant::now();
     loop {
         let is_member = |id| id == api.id;
-        let status = api.engine.status();
+        let (status, own) = (api.engine.status(), api.own_attributes());
         if status.stopped.is_some() {
             return;
         }

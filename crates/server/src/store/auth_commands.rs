@@ -31,7 +31,7 @@ impl Auth {
     /// Returns whether something has changed. A refused command changes nothing.
     fn manage(&mut self, command: Kind) -> Result<bool, AuthRefusal> {
         match command {
-            Kind::EnableAuth(request) => return self.enable(request.secret),
+            Kind::EnableAuth(_) => return self.enable(),
             Kind::DisableAuth(_) if !self.enabled => return Ok(false),
             Kind::DisableAuth(_) => self.enabled = false,
             Kind::AddUser(request) => self.add_user(request)?,
@@ -81,7 +81,7 @@ impl Auth {
         Ok(true)
     }
 
-    fn enable(&mut self, secret: bytes::Bytes) -> Result<bool, AuthRefusal> {
+    fn enable(&mut self) -> Result<bool, AuthRefusal> {
         if self.enabled {
             return Ok(false);
         }
@@ -89,7 +89,7 @@ impl Auth {
         if !root.roles.iter().any(|role| role == ROOT) {
             return Err(AuthRefusal::PowerlessRoot);
         }
-        (self.enabled, self.secret) = (true, secret);
+        (self.enabled, self.since) = (true, self.revision);
         Ok(true)
     }
 

@@ -67,7 +67,7 @@ fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
             user: "root".into(),
             role: "root".into(),
         }),
-        Kind::EnableAuth(EnableAuth::default()),
+        Kind::EnableAuth(EnableAuth {}),
     ]);
     let mut position = Position::new(0, 1);
     for command in commands {
@@ -125,7 +125,6 @@ fn a_store_is_read_back_from_etcds_format() {
         assert_eq!(auth.roles, before.roles);
         assert_eq!(auth.users[0].password_hash, "hash");
         assert_eq!(auth.users[0].roles, ["root"]);
-        assert_eq!(auth.secret.len(), 32);
         let expected: io::Result<Vec<_>> = expected.by_ref().collect();
         assert_eq!(records, expected.expect("it is sound"));
     }

@@ -47,6 +47,7 @@ mod skip;
 mod spellings;
 mod terminal;
 mod tls;
+mod tokens;
 #[path = "../told/mod.rs"]
 mod told;
 mod unread_backups;

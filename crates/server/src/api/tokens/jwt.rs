@@ -173,7 +173,14 @@ mod tests {
 
     use super::*;
     use crate::api::Tokens;
-    use crate::command::{Auth, User};
+    use crate::command::{Auth, Caller, User};
+
+    impl Tokens {
+        fn caller(&self, auth: &Auth, token: &str) -> Option<Caller> {
+            let Self::Jwt(jwt) = self else { return None };
+            jwt.claims(token)?.caller(auth)
+        }
+    }
 
     fn auth() -> Auth {
         Auth {

@@ -91,11 +91,6 @@ impl Pages {
         self.root
     }
 
-    /// Returns the file.
-    pub fn file(&self) -> &File {
-        &self.file
-    }
-
     /// Reads a page, with those that belong to it.
     ///
     /// # Errors

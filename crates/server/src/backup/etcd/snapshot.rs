@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Seek};
-use std::sync::Arc;
+use std::io;
 
 use bytes::Bytes;
-use sha2::{Digest, Sha256};
 
 use super::bucket::Entries;
 use super::page::{Entry, Pages};
@@ -162,20 +160,6 @@ impl Snapshot {
             return Err(damaged("its revision is too high"));
         }
         point.registry = registry::decode(|name| self.entries(name)?.collect())?;
-        if point.registry.auth.enabled {
-            let auth = Arc::make_mut(&mut point.registry.auth);
-            auth.secret = self.secret()?;
-        }
         Ok(point)
-    }
-
-    /// Returns the secret that signs the users' tokens. etcd stores none, and all members must make the same one. It follows
-    /// from the whole snapshot, which is as secret as a backup of ours, and not from the checksum, which isn't.
-    fn secret(&self) -> io::Result<Bytes> {
-        let mut hash = Sha256::new_with_prefix("the secret of the tokens");
-        let mut file = self.pages.file();
-        file.rewind()?;
-        io::copy(&mut file, &mut hash)?;
-        Ok(Bytes::copy_from_slice(&hash.finalize()))
     }
 }

@@ -44,9 +44,7 @@ fn managed(store: Store) -> Driven {
         }),
         grant("root", "root"),
         grant("ann", "r"),
-        Kind::EnableAuth(EnableAuth {
-            secret: "secret".into(),
-        }),
+        Kind::EnableAuth(EnableAuth {}),
     ] {
         driven.apply(command).unwrap();
     }
@@ -184,9 +182,7 @@ fn a_write_to_a_lease_with_many_keys_is_quick() {
         permit("x", ""),
         grant("root", "root"),
         grant("ann", "r"),
-        Kind::EnableAuth(EnableAuth {
-            secret: "secret".into(),
-        }),
+        Kind::EnableAuth(EnableAuth {}),
     ] {
         driven.apply(command).unwrap();
     }

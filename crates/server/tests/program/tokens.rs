@@ -1,0 +1,179 @@
+//! Simple tokens: who can make one, and where it counts.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
+use little_raft_api::etcdserverpb::auth_client::AuthClient;
+use little_raft_api::etcdserverpb::{AuthenticateRequest, RangeRequest};
+use serde_json::json;
+use tonic::{Code, Request};
+
+use crate::bound::block_on;
+use crate::common::{Folder, Server};
+use crate::ctl::{ctl, soon, until};
+use crate::told::CHEAP_PASSWORDS;
+
+const ROOT: &str = "--user=root:secret";
+
+fn enable_users(server: &Server) {
+    for step in [
+        "user add root:secret",
+        "user grant-role root root",
+        "auth enable",
+    ] {
+        soon(&server.client_url, &step.split(' ').collect::<Vec<_>>());
+    }
+}
+
+/// Returns a token of root from this member.
+fn log_in(server: &Server) -> String {
+    let mut token = None;
+    until("a token", || {
+        let answer = block_on(async {
+            let (name, password) = ("root".into(), "secret".into());
+            let mut auth = AuthClient::new(server.channel().await);
+            let login = AuthenticateRequest { name, password };
+            auth.authenticate(login).await
+        });
+        token = answer.ok().map(|it| it.into_inner().token);
+        token.is_some()
+    });
+    token.expect("waited for")
+}
+
+/// Returns whether a member takes a token, once it has all that the others have committed.
+fn counts(token: &str, server: &Server) -> bool {
+    // A login is a linearizable read.
+    log_in(server);
+    let mut request = Request::new(RangeRequest {
+        key: "key".into(),
+        serializable: true,
+        ..RangeRequest::default()
+    });
+    let token = token.parse().expect("it is text");
+    request.metadata_mut().insert("token", token);
+    let answer = block_on(async { server.kv().await.range(request).await });
+    if let Err(status) = &answer {
+        assert_eq!(status.code(), Code::Unauthenticated, "{status}");
+    }
+    answer.is_ok()
+}
+
+fn key_file(server: &Server) -> PathBuf {
+    Path::new(&server.flag("--data-dir")).join("token.key")
+}
+
+/// Returns root's token, as somebody makes it who has this key of a member. `genuine` is any token of that member.
+fn forged(genuine: &str, algorithm: Algorithm, key: &EncodingKey) -> String {
+    let header = Header {
+        alg: algorithm,
+        ..jsonwebtoken::decode_header(genuine).expect("it is a token")
+    };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = now.expect("it is after 1970").as_secs();
+    let claims = json!({"username": "root", "revision": 1000, "iat": now});
+    encode(&header, &claims, key).expect("it can be signed")
+}
+
+#[test]
+fn nothing_in_a_backup_signs_a_token() {
+    let server = Server::ours_with(&CHEAP_PASSWORDS);
+    enable_users(&server);
+    let genuine = log_in(&server);
+    let backup = server.folder.0.join("backup");
+    let save = [ROOT, "snapshot", "save", &backup.to_string_lossy()];
+    soon(&server.client_url, &save);
+    let backup = fs::read(backup).expect("it was saved");
+    let (signed, signature) = genuine.rsplit_once('.').expect("it is signed");
+    for bytes in backup.windows(32) {
+        for (algorithm, key) in keys_of(bytes) {
+            let made = jsonwebtoken::crypto::sign(signed.as_bytes(), &key, algorithm);
+            assert_ne!(made.expect("it can be signed"), signature);
+        }
+    }
+    // The public key is there. It must not pass for a shared secret.
+    let pem = fs::read_to_string(key_file(&server)).expect("the member has a key");
+    let key = rcgen::KeyPair::from_pem(&pem).expect("it is a key");
+    let public = EncodingKey::from_secret(key.public_key_raw());
+    let confused = forged(&genuine, Algorithm::HS256, &public);
+    assert!(!counts(&confused, &server));
+}
+
+/// Returns the keys that 32 bytes may be.
+fn keys_of(bytes: &[u8]) -> [(Algorithm, EncodingKey); 2] {
+    const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    let private = EncodingKey::from_ed_der(&[PKCS8, bytes].concat());
+    let shared = EncodingKey::from_secret(bytes);
+    [(Algorithm::EdDSA, private), (Algorithm::HS256, shared)]
+}
+
+#[test]
+fn a_token_counts_on_all_members_until_its_member_has_another_key_or_is_removed() {
+    let mut three = Server::three_with(&CHEAP_PASSWORDS);
+    enable_users(&three[0]);
+    let first = log_in(&three[0]);
+    assert!(three.iter().all(|server| counts(&first, server)));
+    three[0].kill();
+    assert!(counts(&first, &three[1]), "its member is dead");
+    three[0].restart();
+    assert!(counts(&first, &three[0]), "its member has started again");
+
+    three[0].kill();
+    fs::remove_file(key_file(&three[0])).expect("the member has a key");
+    three[0].restart();
+    let second = log_in(&three[0]);
+    assert!(three.iter().all(|server| !counts(&first, server)));
+    assert!(three.iter().all(|server| counts(&second, server)));
+
+    let members = soon(&three[1].client_url, &[ROOT, "member", "list"]);
+    let row = members.lines().find(|row| row.contains("m0"));
+    let id = row.and_then(|row| row.split(',').next());
+    let remove = [ROOT, "member", "remove", id.expect("it is listed")];
+    let at_another = ["--endpoints", &three[1].client_url];
+    until("the removal", || {
+        ctl(&[&at_another[..], &remove].concat());
+        !soon(&three[1].client_url, &[ROOT, "member", "list"]).contains("m0")
+    });
+    assert!(!counts(&second, &three[1]));
+}
+
+/// The member that has signed the token doesn't start in the new cluster, so it publishes no other key.
+#[test]
+fn no_token_counts_in_a_restored_cluster() {
+    let mut three = Server::three_with(&CHEAP_PASSWORDS);
+    enable_users(&three[0]);
+    let token = log_in(&three[2]);
+    let folder = Folder::new();
+    let backup = folder.0.join("backup").display().to_string();
+    soon(&three[2].client_url, &[ROOT, "snapshot", "save", &backup]);
+    three.iter_mut().for_each(Server::kill);
+    for server in &mut three[..2] {
+        fs::remove_dir_all(server.flag("--data-dir")).expect("it is there");
+        let flags = [
+            "--name",
+            "--initial-cluster",
+            "--initial-advertise-peer-urls",
+            "--data-dir",
+        ];
+        let flags = flags.map(|flag| format!("{flag}={}", server.flag(flag)));
+        let mut restore = vec!["snapshot", "restore", &backup];
+        restore.extend(flags.iter().map(String::as_str));
+        assert!(ctl(&restore).status.success());
+        server.restart();
+    }
+    assert!(!counts(&token, &three[0]));
+    assert!(counts(&log_in(&three[1]), &three[0]));
+}
+
+#[test]
+fn no_token_outlives_a_time_without_users() {
+    let server = Server::ours_with(&CHEAP_PASSWORDS);
+    enable_users(&server);
+    let token = log_in(&server);
+    assert!(counts(&token, &server));
+    soon(&server.client_url, &[ROOT, "auth", "disable"]);
+    soon(&server.client_url, &["auth", "enable"]);
+    assert!(!counts(&token, &server));
+}
