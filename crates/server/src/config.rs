@@ -11,9 +11,11 @@ use little_raft::builtin::Tls;
 use little_raft::testing::Cable;
 use little_raft_cli::times::seconds;
 
+mod access;
 mod advertised;
 mod auth_token;
 mod certificates;
+mod client_ports;
 pub mod environment;
 mod error;
 mod etcd_flags;
@@ -27,9 +29,11 @@ mod spelling;
 mod urls;
 
 use crate::data_dir::recorded;
+pub use access::{Access, AccessArgs, AllowList};
 use auth_token::auth_token;
 pub use auth_token::{AuthToken, JwtArgs};
 pub use certificates::{Certificates, ClientCertificateArgs};
+pub use client_ports::{ClientPort, Content};
 pub use error::ConfigError;
 pub use etcd_flags::EtcdFlags;
 pub use founders::{Founder, MemberArgs};
@@ -56,8 +60,7 @@ pub struct ServeArgs {
     /// URLs to listen on for clients, separated by commas. unix://PATH stands for a socket in the file system.
     #[arg(long, default_value = "http://localhost:2379")]
     pub listen_client_urls: String,
-    /// More URLs to listen on for clients [default: none]. In etcd these have only HTTP, and the others only gRPC; here
-    /// all have both.
+    /// URLs to listen on for clients of HTTP [default: none]. With them, --listen-client-urls have only gRPC.
     #[arg(long)]
     pub listen_client_http_urls: Option<String>,
     /// Client URLs to publish to the cluster [default: those of --listen-client-urls]
@@ -76,6 +79,9 @@ pub struct ServeArgs {
     /// The certificates for https:// client URLs.
     #[command(flatten)]
     pub client_certificates: ClientCertificateArgs,
+    /// The restrictions of the client ports.
+    #[command(flatten)]
+    pub access: AccessArgs,
     /// URLs to listen on for peers, separated by commas.
     #[arg(long, default_value = "http://localhost:2380")]
     pub listen_peer_urls: String,
@@ -178,32 +184,6 @@ pub enum MetricsDetail {
     Extensive,
 }
 
-/// A port for clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClientPort {
-    /// The flag that names it.
-    pub flag: &'static str,
-    /// The address on which the server listens.
-    pub address: Address,
-    /// The certificates, if clients can speak TLS here.
-    pub certificates: Option<Certificates>,
-    /// Whether clients can do without TLS.
-    pub is_open: bool,
-    /// The things that clients find there.
-    pub content: Content,
-}
-
-/// The things that clients find at a port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
-    /// The API, and the pages about the server.
-    All,
-    /// Only the pages about the server.
-    Metrics,
-    /// The page that shows the group.
-    Page,
-}
-
 /// Checked settings.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -233,6 +213,10 @@ pub struct Config {
     pub token: String,
     /// The ports where the server listens for clients.
     pub client_ports: Vec<ClientPort>,
+    /// The restrictions of these ports.
+    pub access: Access,
+    /// Whether the common name in a client's certificate stands for a user.
+    pub certificates_name_users: bool,
     /// Whether calls are timed.
     pub has_extensive_metrics: bool,
     /// The client URLs published to the cluster.
@@ -269,9 +253,6 @@ pub struct Config {
     pub cable: Option<Cable>,
 }
 
-const METRICS_URLS: &str = "--listen-metrics-urls";
-const PAGE_URLS: &str = "--listen-page-urls";
-
 impl Config {
     /// Checks settings against each other.
     ///
@@ -297,33 +278,7 @@ impl Config {
         let listens = several("--listen-peer-urls", &args.listen_peer_urls)?;
         let peer_tls = peer_tls(listens[0], args)?;
         check_schemes(&listens, if has_begun { &[] } else { &founders })?;
-        let certificates = args.client_certificates.certificates(&data_dir);
-        if certificates.is_none() && args.client_certificates.trusted_ca_file.is_some() {
-            tracing::warn!(
-                "--trusted-ca-file has no effect without --cert-file: clients speak no TLS, and need no certificate"
-            );
-        }
-        let client_urls = several("--listen-client-urls", &args.listen_client_urls)?;
-        let client_urls = client_urls.iter().map(|url| ("--listen-client-urls", *url));
-        let http_urls = args
-            .listen_client_http_urls
-            .iter()
-            .flat_map(|it| listed(it));
-        let http_urls = http_urls.map(|url| ("--listen-client-http-urls", url));
-        let metrics_urls = args.listen_metrics_urls.iter().flat_map(|it| listed(it));
-        let metrics_urls = metrics_urls.map(|url| (METRICS_URLS, url));
-        if args.witness && args.listen_page_urls.is_some() {
-            return Err(ConfigError::WitnessPage);
-        }
-        let page_urls = args.listen_page_urls.iter().flat_map(|it| listed(it));
-        let page_urls = page_urls.map(|url| (PAGE_URLS, url));
-        let client_ports = client_urls
-            .chain(http_urls)
-            .chain(metrics_urls)
-            .chain(page_urls)
-            .map(|(flag, url)| client_port(flag, url, certificates.as_ref()))
-            .collect::<Result<_, _>>()?;
-        let client_ports = joined(client_ports);
+        let client_ports = client_ports::of(args, &data_dir)?;
         let advertised = args
             .advertise_client_urls
             .as_ref()
@@ -354,6 +309,8 @@ impl Config {
             data_dir,
             token: args.member.initial_cluster_token.clone(),
             client_ports,
+            access: args.access.access(),
+            certificates_name_users: args.client_certificates.client_cert_auth,
             has_extensive_metrics: args.metrics == MetricsDetail::Extensive,
             client_urls: advertised,
             peer_addresses: peer_addresses(&listens)?,
@@ -431,67 +388,6 @@ fn check_schemes(listens: &[&str], members: &[Founder]) -> Result<(), ConfigErro
             other: other.into(),
         }),
     }
-}
-
-fn client_port(
-    flag: &'static str,
-    url: &str,
-    certificates: Option<&Certificates>,
-) -> Result<ClientPort, ConfigError> {
-    let (address, is_tls) = match socket(url) {
-        Some((path, is_tls)) => (Address::Unix(path.into()), is_tls),
-        None => {
-            let parts = parse(flag, url)?;
-            (Address::Tcp(resolve(flag, parts.authority)?), parts.is_tls)
-        }
-    };
-    match (is_tls, certificates) {
-        (true, None) => {
-            return Err(ConfigError::NoCertificate {
-                flag,
-                url: url.into(),
-                wanted: "--cert-file and --key-file, or --auto-tls",
-            });
-        }
-        (false, Some(_)) => {
-            let with = if socket(url).is_some() {
-                "unixs"
-            } else {
-                "https"
-            };
-            tracing::warn!("{flag}: {url} has no TLS; with {with}:// it has");
-        }
-        _ => {}
-    }
-    let certificates = certificates.filter(|_| is_tls).cloned();
-    Ok(ClientPort {
-        flag,
-        address,
-        certificates,
-        is_open: !is_tls,
-        content: match flag {
-            METRICS_URLS => Content::Metrics,
-            PAGE_URLS => Content::Page,
-            _ => Content::All,
-        },
-    })
-}
-
-/// Joins the URLs of one port. As in etcd, it can be there for clients with TLS and for those without.
-fn joined(urls: Vec<ClientPort>) -> Vec<ClientPort> {
-    let mut ports: Vec<ClientPort> = Vec::new();
-    for url in urls {
-        let is_same =
-            |it: &&mut ClientPort| (&it.address, it.content) == (&url.address, url.content);
-        match ports.iter_mut().find(is_same) {
-            Some(port) => {
-                port.is_open |= url.is_open;
-                port.certificates = port.certificates.take().or(url.certificates);
-            }
-            None => ports.push(url),
-        }
-    }
-    ports
 }
 
 fn check_timing(args: &ServeArgs) -> Result<(), ConfigError> {

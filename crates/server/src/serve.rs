@@ -18,15 +18,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use axum::Router;
 use sd_notify::NotifyState;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tonic::service::Routes;
 use tonic::transport::Server;
 
+use crate::api::door::Routers;
 use crate::api::witness::Witness;
-use crate::api::{Api, BACKUPS_MAX, Endings, Jwt, JwtError, Simple, Tokens, watched_pages};
+use crate::api::{Api, BACKUPS_MAX, Endings, Jwt, JwtError, Simple, Tokens};
 use crate::command::MemberAttributes;
 use crate::config::{
     self, Address, AuthToken, Config, ConfigError, Content, ServeArgs, environment,
@@ -345,11 +345,10 @@ async fn serve_store(
         tokio::spawn(compacting)
     });
     let routers = Routers {
-        all: Arc::clone(&api).router(),
-        pages: watched_pages(Arc::clone(&api)),
         group: page::router(&api, config),
+        ..Arc::clone(&api).routers()
     };
-    let ended = serve_all(routers, ended(&api), ports, stopping).await;
+    let ended = serve_all(config, routers, ended(&api), ports, stopping).await;
     announcing.abort();
     ending_leases.abort();
     if let Some(compacting) = compacting {
@@ -400,14 +399,8 @@ async fn witness(
     });
     tracing::info!(id = %config.id, "a witness: it votes, and has no data");
     let ended = engine::ended(witness.replica.watch_status());
-    let router = Arc::clone(&witness).router();
-    let routers = Routers {
-        all: router.clone(),
-        pages: router.clone(),
-        // Its settings don't ask for one.
-        group: router,
-    };
-    let ended = serve_all(routers, ended, ports, stopping).await;
+    let routers = Arc::clone(&witness).routers();
+    let ended = serve_all(config, routers, ended, ports, stopping).await;
     let stopped = witness.replica.stop().await;
     Ok(ended.or(stopped.err()))
 }
@@ -443,6 +436,8 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
         refused_bytes: AtomicU64::new(0),
         request_bytes_max: config.request_bytes_max,
         txn_ops_max: config.txn_ops_max,
+        access: config.access.clone(),
+        certificates_name_users: config.certificates_name_users,
         tokens,
         bcrypt_cost: config.bcrypt_cost,
         backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
@@ -526,16 +521,10 @@ fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
     founders.chain([own]).map(|it| (it.id, it)).collect()
 }
 
-/// The answers to clients, the pages about this server alone, and the page that shows the group.
-struct Routers {
-    all: Router,
-    pages: Router,
-    group: Router,
-}
-
 /// Serves until `stopping` is set, or until the replica has stopped by itself. In the second case it returns the
 /// reason.
 async fn serve_all(
+    config: &Config,
     routers: Routers,
     broken: impl Future<Output = StopReason>,
     ports: Vec<Port>,
@@ -543,20 +532,16 @@ async fn serve_all(
 ) -> Option<StopReason> {
     let (stop_servers, _) = watch::channel(false);
     let mut servers = JoinSet::new();
+    let calls_max = CALLS_MAX.min(config.access.calls_max.unwrap_or(CALLS_MAX));
     for (clients, content) in ports {
-        let router = match content {
-            Content::All => &routers.all,
-            Content::Metrics => &routers.pages,
-            Content::Page => &routers.group,
-        };
-        let routes = Routes::from(router.clone());
+        let routes = Routes::from(routers.at(content, config));
         let mut stop = stop_servers.subscribe();
         let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
         servers.spawn(
             Server::builder()
                 .accept_http1(true)
                 .http2_keepalive_interval(Some(KEEPALIVE))
-                .max_concurrent_streams(CALLS_MAX)
+                .max_concurrent_streams(calls_max)
                 // The deadlines of all calls may pass at once. Without a limit, a client could open and cancel calls
                 // faster than they are dropped here.
                 .http2_max_pending_accept_reset_streams(Some(CALLS_MAX as usize))

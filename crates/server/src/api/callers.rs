@@ -58,7 +58,7 @@ pub struct Credentials {
     token: Option<HeaderValue>,
     /// The content of the token, once it has counted. A stream may be open for longer than its token counts.
     claims: OnceLock<Claims>,
-    /// The common name of the connection's certificate. It counts if there is no token.
+    /// The common name of the connection's certificate. It counts if there is no token, and only with --client-cert-auth.
     common_name: Option<Arc<str>>,
 }
 
@@ -113,6 +113,7 @@ impl Api {
         match token.map(|it| it.strip_prefix("Bearer ").unwrap_or(it)) {
             None | Some("") => {
                 let name = credentials.common_name.as_deref();
+                let name = name.filter(|_| self.certificates_name_users);
                 Ok(Caller {
                     user: name.unwrap_or_default().to_owned(),
                     auth_revision: auth.revision,

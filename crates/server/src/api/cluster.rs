@@ -18,9 +18,6 @@ use crate::command::command::Kind;
 use crate::config;
 use crate::status;
 
-/// The most learners, as in etcd. A learner costs a leader as much as a voter.
-const LEARNERS_MAX: usize = 1;
-
 #[tonic::async_trait]
 impl Cluster for Api {
     /// Answers once the addition is committed, as etcd does: the new member is started only afterwards. Here every
@@ -132,7 +129,9 @@ impl Api {
         }
         let learners = before.members.iter().filter(|it| only_learns(it)).count();
         match part {
-            Part::Learner if learners >= LEARNERS_MAX => return Err(status::too_many_learners()),
+            Part::Learner if learners >= self.access.learners_max => {
+                return Err(status::too_many_learners());
+            }
             Part::Learner => {}
             Part::Voter | Part::Witness(_) => self.check_addition(&before).await?,
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -12,6 +12,7 @@ use little_raft_api::ETCD_VERSION;
 use serde_json::json;
 use tonic::Code;
 
+use super::door::Routers;
 use super::measure::Calls;
 use super::witness::Witness;
 use super::{Api, gateway, health, vars};
@@ -21,7 +22,7 @@ use crate::port::unread;
 const REFUSED_BYTES_MAX: usize = 2 << 20;
 
 /// Adds the pages, an answer for unknown paths, and a correction of errors for all answers.
-pub fn add(router: Router, api: Arc<Api>, message_bytes_max: usize) -> Router {
+pub fn add(router: Router, api: Arc<Api>, message_bytes_max: usize) -> Routers {
     let pages = watched_pages(Arc::clone(&api));
     let calls = Calls::new(&api.metrics.calls);
     let services = router.fallback(missing);
@@ -30,10 +31,12 @@ pub fn add(router: Router, api: Arc<Api>, message_bytes_max: usize) -> Router {
     let passed = services
         .clone()
         .layer(from_fn_with_state(way.clone(), pass));
-    let gateway = gateway::routes(passed, message_bytes_max);
-    services
-        .layer(from_fn_with_state(way, pass_and_hold))
-        .merge(pages.merge(gateway).layer(from_fn(share)))
+    Routers {
+        grpc: services.layer(from_fn_with_state(way, pass_and_hold)),
+        gateway: gateway::routes(passed, message_bytes_max).layer(from_fn(hold)),
+        pages: pages.layer(from_fn(hold)).fallback(no_page),
+        group: Router::new(),
+    }
 }
 
 /// The state that each call passes on its way to its method.
@@ -62,7 +65,7 @@ async fn pass_and_hold(way: State<Way>, request: Request, next: Next) -> Respons
 }
 
 /// Returns the pages for those who watch over this server.
-pub fn watched_pages(api: Arc<Api>) -> Router {
+fn watched_pages(api: Arc<Api>) -> Router {
     let metrics = |State(api): State<Arc<Api>>| async move {
         let page = api.metrics.page(&api.engine.status());
         metrics_page(page)
@@ -81,37 +84,14 @@ fn metrics_page(page: String) -> Response {
     ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], page).into_response()
 }
 
-/// Lets the scripts of any web page read the answer, as etcd does. Browsers ask for that first, with OPTIONS.
-async fn share(request: Request, next: Next) -> Response {
-    let mut response = match *request.method() {
-        Method::OPTIONS => StatusCode::OK.into_response(),
-        _ => unread::hold(next.run(request).await),
-    };
-    response.headers_mut().extend(
-        [
-            (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
-            (
-                header::ACCESS_CONTROL_ALLOW_METHODS,
-                "POST, GET, OPTIONS, PUT, DELETE",
-            ),
-            (
-                header::ACCESS_CONTROL_ALLOW_HEADERS,
-                "accept, content-type, authorization",
-            ),
-        ]
-        .map(|(name, value)| (name, HeaderValue::from_static(value))),
-    );
-    response
+async fn hold(request: Request, next: Next) -> Response {
+    unread::hold(next.run(request).await)
 }
 
 /// Adds the pages of a witness, and the JSON gateway: whoever asks for data hears whom to ask instead.
-pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Router {
-    let missing = |State(witness): State<Arc<Witness>>, request: Request| async move {
-        match is_grpc(request.headers()) {
-            true => witness.no_data().into_http::<axum::body::Body>(),
-            false => no_page(&request),
-        }
-    };
+pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Routers {
+    let asked = Arc::clone(&witness);
+    let grpc = router.fallback(|| async move { asked.no_data().into_http::<axum::body::Body>() });
     let metrics = |State(witness): State<Arc<Witness>>| async move {
         let page = witness.metrics.page(&witness.status());
         metrics_page(page)
@@ -123,11 +103,14 @@ pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Router {
         .route("/version", get(version))
         .route("/metrics", get(metrics))
         .route("/debug/vars", get(vars))
-        .fallback(missing)
+        .fallback(no_page)
         .with_state(witness);
-    let services = router.merge(pages);
-    let gateway = gateway::routes(services.clone(), REFUSED_BYTES_MAX);
-    services.merge(gateway)
+    Routers {
+        gateway: gateway::routes(grpc.clone(), REFUSED_BYTES_MAX),
+        grpc,
+        pages,
+        group: Router::new(),
+    }
 }
 
 async fn version() -> Response {
@@ -150,24 +133,15 @@ pub(super) fn json_page(code: StatusCode, page: &serde_json::Value) -> Response 
 }
 
 async fn missing(request: Request) -> Response {
-    if !is_grpc(request.headers()) {
-        return no_page(&request);
-    }
     let method = request.uri().path().trim_start_matches('/');
     let text = format!("{} is not built yet", method.replace('/', "."));
     tonic::Status::unimplemented(text).into_http::<axum::body::Body>()
 }
 
-fn no_page(request: &Request) -> Response {
+async fn no_page(request: Request) -> Response {
     let path = request.uri().path();
     let text = format!("no page {path} here: try /health, /metrics or /version, or speak gRPC\n");
     (StatusCode::NOT_FOUND, text).into_response()
-}
-
-/// Returns whether a request is a call of gRPC.
-pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
-    let content_type = headers.get(header::CONTENT_TYPE);
-    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Corrects the error for a message that is too large. tonic answers OUT_OF_RANGE, which clients take for a compacted

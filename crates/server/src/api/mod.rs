@@ -4,6 +4,7 @@ mod auth;
 mod backup;
 mod callers;
 mod cluster;
+pub mod door;
 mod election;
 mod endings;
 mod gateway;
@@ -55,10 +56,10 @@ use tonic::{Request, Status};
 pub use auth::is_password;
 pub use backup::BACKUPS_MAX;
 pub use endings::Endings;
-pub use http::watched_pages;
 pub use tokens::{Jwt, JwtError, Simple, Tokens};
 
 use crate::command::MemberAttributes;
+use crate::config::Access;
 use crate::engine::Engine;
 use crate::metrics::Metrics;
 use crate::status;
@@ -117,6 +118,10 @@ pub struct Api {
     pub request_bytes_max: usize,
     /// The most operations in a transaction.
     pub txn_ops_max: usize,
+    /// The restrictions that the operator has set.
+    pub access: Access,
+    /// Whether the common name in a client's certificate stands for a user.
+    pub certificates_name_users: bool,
     /// The tokens of users.
     pub tokens: Tokens,
     /// The cost of hashing a password; each step doubles it.
@@ -126,8 +131,8 @@ pub struct Api {
 }
 
 impl Api {
-    /// Returns the router for all services and pages.
-    pub fn router(self: Arc<Self>) -> Router {
+    /// Returns the routers for all services and pages.
+    pub fn routers(self: Arc<Self>) -> door::Routers {
         let message_bytes_max = self.request_bytes_max + TRANSPORT_SLACK_BYTES;
         let kv = KvServer::from_arc(Arc::clone(&self)).max_decoding_message_size(message_bytes_max);
         let cluster = ClusterServer::from_arc(Arc::clone(&self));

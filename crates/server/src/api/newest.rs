@@ -4,7 +4,6 @@ use axum::http::request::Parts;
 use tonic::Status;
 
 use super::Api;
-use super::http::is_grpc;
 use crate::command::Caller;
 
 impl Api {
@@ -13,7 +12,7 @@ impl Api {
     /// # Errors
     /// If there is no leader, or the caller has no right to the method.
     pub(super) async fn let_pass(&self, request: &Parts) -> Result<Caller, Status> {
-        if is_grpc(&request.headers) && !is_about_replica(request.uri.path()) {
+        if !is_about_replica(request.uri.path()) {
             self.check_leader(&request.headers)?;
             self.engine.catch_up().await?;
         }

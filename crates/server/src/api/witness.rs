@@ -15,6 +15,7 @@ use little_raft_api::etcdserverpb::{
 use little_raft_api::group::views_server::ViewsServer;
 use tonic::{Request, Response, Status};
 
+use super::door::Routers;
 use super::maintenance::standing;
 use super::views::Watched;
 use super::{backup, http};
@@ -102,8 +103,8 @@ impl Maintenance for Witness {
 }
 
 impl Witness {
-    /// Returns the router for all services and pages.
-    pub fn router(self: Arc<Self>) -> Router {
+    /// Returns the routers for all services and pages.
+    pub fn routers(self: Arc<Self>) -> Routers {
         let maintenance = MaintenanceServer::from_arc(Arc::clone(&self));
         let views = ViewsServer::new(Watched {
             views: Arc::clone(&self.views),

@@ -16,7 +16,7 @@ pub struct ClientCertificateArgs {
     /// Let in only clients with a certificate that one of these has signed: a PEM file.
     #[arg(long)]
     pub trusted_ca_file: Option<PathBuf>,
-    /// The same as --trusted-ca-file, which it needs.
+    /// Take the common name in a client's certificate for the name of its user, if it sends no token. This needs --trusted-ca-file.
     #[arg(
         long,
         requires_if("true", "trusted_ca_file"),

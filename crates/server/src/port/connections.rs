@@ -132,6 +132,8 @@ pub(crate) struct Connection {
     pub unread: Room,
     /// The common name of the client's certificate. It stands for a user.
     pub common_name: Option<Arc<str>>,
+    /// Whether the client speaks TLS.
+    pub is_tls: bool,
 }
 
 /// A client's connection.
@@ -150,6 +152,7 @@ impl Client {
             Either::Left(_) => None,
             Either::Right(stream) => tls::common_name(stream),
         };
+        let is_tls = matches!(stream, Either::Right(_));
         Self {
             stream,
             names: Names::new(),
@@ -158,6 +161,7 @@ impl Client {
             connection: Connection {
                 unread,
                 common_name,
+                is_tls,
             },
         }
     }

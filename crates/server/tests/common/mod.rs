@@ -41,7 +41,7 @@ pub fn http(address: &str, path: &str) -> String {
         .expect("a timeout can be set");
     write!(
         stream,
-        "GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n"
+        "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
     )
     .expect("it is sent");
     let mut answer = String::new();

@@ -18,6 +18,7 @@ mod demo;
 mod differential;
 mod directory;
 mod documented;
+mod door;
 mod emptied;
 mod etcd_format;
 mod etcd_moves;

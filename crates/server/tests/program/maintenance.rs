@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tonic::Code;
 
 use crate::bound::block_on;
-use crate::common::{Folder, Server, free_port, http};
+use crate::common::{Folder, Server, http};
 use crate::ctl::{ctl, soon, text, until};
 
 impl Server {
@@ -276,7 +276,10 @@ fn a_check_writes_at_its_rate_and_leaves_no_keys() {
 fn a_socket_serves_programs_on_this_machine_also_after_a_kill() {
     let folder = Folder::new();
     let url = format!("unix://{}/socket", folder.0.display());
-    let mut server = Server::ours_with(&[&format!("--listen-client-http-urls={url}")]);
+    let mut server = Server::ours();
+    server.kill();
+    server.set_flag("--listen-client-urls", &url);
+    server.restart();
     soon(&url, &["put", "key", "x"]);
     server.kill();
     server.restart();
@@ -293,16 +296,5 @@ fn an_empty_store_has_a_size() {
         let status = status.expect("it answers").into_inner();
         let in_use = status.db_size_in_use;
         assert!(0 < in_use && in_use <= status.db_size, "{in_use}");
-    });
-}
-
-#[test]
-fn more_ports_for_clients_have_http_too() {
-    let address = format!("127.0.0.1:{}", free_port());
-    let flag = format!("--listen-client-http-urls=http://{address}");
-    let server = Server::ours_with(&[&flag]);
-    soon(&server.client_url, &["get", "key"]);
-    until("the page", || {
-        http(&address, "/health").starts_with("HTTP/1.1 200")
     });
 }

@@ -187,10 +187,10 @@ fn one_port_can_be_there_with_and_without_tls() {
         format!("http://{address},https://{address}"),
         format!("unix://{0},unixs://{0}", path.display()),
     ];
-    let server = Server::ours_with(&[
-        "--auto-tls",
-        &format!("--listen-client-http-urls={}", urls.join(",")),
-    ]);
+    let mut server = Server::ours_with(&["--auto-tls"]);
+    server.kill();
+    server.set_flag("--listen-client-urls", &urls.join(","));
+    server.restart();
     let made = server.folder.0.join("data/fixtures/client/cert.pem");
     soon(&format!("http://{address}"), &["put", "key", "x"]);
     soon(&format!("unix://{}", path.display()), &["get", "key"]);
@@ -308,4 +308,33 @@ fn the_name_in_a_certificate_stands_for_a_user() {
         let refused = by(who, args).expect_err("it has no right to this");
         assert!(refused.contains("permission denied"), "{refused}");
     }
+}
+
+#[test]
+fn without_client_cert_auth_a_certificate_names_no_user() {
+    let folder = Folder::new();
+    let authority = Authority::new(&folder.0);
+    let [own, root] = ["server", "root"].map(|name| authority.issue(name));
+    let ca = authority.certificate();
+    let server = Server::ours_with(&[
+        "--cert-file",
+        name(&own.certificate),
+        "--key-file",
+        name(&own.key),
+        "--trusted-ca-file",
+        name(&ca),
+        "--bcrypt-cost=4",
+    ]);
+    let as_root = |command: &str| {
+        let mut args = vec!["--cacert", name(&ca), "--cert", name(&root.certificate)];
+        args.extend(["--key", name(&root.key)]);
+        args.extend(command.split(' '));
+        soon(&server.client_url, &args);
+    };
+    as_root("user add root:secret");
+    as_root("user grant-role root root");
+    as_root("auth enable");
+    let refused = put(&server, &authority, Some(&root)).expect_err("it has given no password");
+    assert!(refused.contains("user name is empty"), "{refused}");
+    as_root("--user=root:secret put key x");
 }

@@ -1,0 +1,180 @@
+//! The first look at each request: it is a call of gRPC, a request of HTTP, or one of a web page that may not ask.
+//!
+//! Any web page can make a browser send requests to this server, with the browser's certificate and from inside the operator's
+//! network. The browser names that page in the header `Origin`. A page can also give its own host name this server's address (DNS
+//! rebinding), and then read without that header. The header `Host` has that name.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderValue, Method, StatusCode, Version, header};
+use axum::response::{IntoResponse, Response};
+use tonic::codegen::Service;
+
+use crate::config::{Access, Config, Content};
+use crate::port::connections::Connection;
+
+/// All answers of a server. A port has some of them.
+pub struct Routers {
+    /// The services.
+    pub grpc: Router,
+    /// The JSON gateway to the services.
+    pub gateway: Router,
+    /// The pages about this server, and the answer for unknown paths.
+    pub pages: Router,
+    /// The page that shows the group.
+    pub group: Router,
+}
+
+/// The answers and restrictions of one port.
+struct Door {
+    content: Content,
+    grpc: Router,
+    http: Router,
+    access: Access,
+    /// The host names in this member's URLs.
+    own_hosts: Vec<String>,
+}
+
+impl Routers {
+    /// Returns the router for a port with this content.
+    pub fn at(&self, content: Content, config: &Config) -> Router {
+        let pages = self.pages.clone();
+        let http = match content {
+            Content::All | Content::Http if config.access.has_gateway => {
+                pages.merge(self.gateway.clone())
+            }
+            Content::All | Content::Http | Content::Metrics => pages,
+            Content::Page => self.group.clone(),
+            Content::Grpc => Router::new().fallback(only_grpc),
+        };
+        let listened = config.client_ports.iter();
+        let listened = listened.filter_map(|port| port.host.clone());
+        let door = Door {
+            content,
+            grpc: self.grpc.clone(),
+            http,
+            access: config.access.clone(),
+            own_hosts: listened.chain(config.client_hosts()).collect(),
+        };
+        Router::new().fallback(answer).with_state(Arc::new(door))
+    }
+}
+
+async fn only_grpc() -> Response {
+    let text = "this port has only gRPC: HTTP is at --listen-client-http-urls\n";
+    (StatusCode::NOT_FOUND, text).into_response()
+}
+
+async fn answer(State(door): State<Arc<Door>>, request: Request) -> Response {
+    let origin = request.headers().get(header::ORIGIN).cloned();
+    let page = origin.as_ref().map(|it| it.to_str().unwrap_or_default());
+    if matches!(door.content, Content::All | Content::Grpc) && is_grpc(&request) {
+        // `*` is not enough here: the name in a browser's certificate may stand for a user.
+        return match page.is_none_or(|page| door.access.origins.names(page)) {
+            true => call(&door.grpc, request).await,
+            false => foreign_page(),
+        };
+    }
+    if !door.allows_host(&request) {
+        let text =
+            "the Host header was unrecognized: add that name to --host-whitelist, or use TLS\n";
+        return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
+    }
+    if page.is_some_and(|page| !door.allows_page(page, &request)) {
+        return foreign_page();
+    }
+    let mut response = match *request.method() {
+        // Browsers ask so whether a page may send its request.
+        Method::OPTIONS => StatusCode::OK.into_response(),
+        _ => call(&door.http, request).await,
+    };
+    door.share(&mut response, origin);
+    response
+}
+
+impl Door {
+    fn allows_host(&self, request: &Request) -> bool {
+        let connection = request.extensions().get::<Connection>();
+        // A browser refuses a certificate that is for another name.
+        if connection.is_some_and(|it| it.is_tls) {
+            return true;
+        }
+        let authority = authority(request);
+        let host = authority.as_ref().map_or("", |it| it.host());
+        let (host, listed) = (host.trim_matches(['[', ']']), &self.access.hosts);
+        match self.content {
+            // As in etcd: probes and collectors ask by any address.
+            Content::Metrics => true,
+            _ if listed.is_given() => listed.allows(host),
+            // Browsers always name a host.
+            Content::Page => !request.headers().contains_key(header::HOST) || self.is_own(host),
+            _ => true,
+        }
+    }
+
+    /// Returns whether no stranger can have given this host the server's address.
+    fn is_own(&self, host: &str) -> bool {
+        let mut own = self.own_hosts.iter();
+        host.parse::<IpAddr>().is_ok() || own.any(|it| it.eq_ignore_ascii_case(host))
+    }
+
+    /// Returns whether a web page may ask. Only the port of the page that shows the group has scripts of its own. Elsewhere, a page
+    /// with the port's own name has got that name by DNS rebinding.
+    fn allows_page(&self, origin: &str, request: &Request) -> bool {
+        let is_same = |own: Authority| origin.split_once("://").is_some_and(|it| own == it.1);
+        let is_own = self.content == Content::Page && authority(request).is_some_and(is_same);
+        is_own || self.access.origins.allows(origin)
+    }
+
+    /// Lets the scripts of a web page that may ask read the answer.
+    fn share(&self, response: &mut Response, origin: Option<HeaderValue>) {
+        let all = HeaderValue::from_static("*");
+        let all = self.access.origins.names("*").then_some(all);
+        let has_api = matches!(self.content, Content::All | Content::Http);
+        let Some(origin) = all.or(origin).filter(|_| has_api) else {
+            return;
+        };
+        let headers = response.headers_mut();
+        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        let methods = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
+        headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
+        let names = HeaderValue::from_static("accept, content-type, authorization");
+        headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names);
+    }
+}
+
+/// Returns whether a request is a call of gRPC. gRPC-Web is another protocol.
+fn is_grpc(request: &Request) -> bool {
+    let content_type = request.headers().get(header::CONTENT_TYPE);
+    let variant = content_type.and_then(|it| it.as_bytes().strip_prefix(b"application/grpc"));
+    (request.version(), request.method()) == (Version::HTTP_2, &Method::POST)
+        && matches!(variant, Some([] | [b'+' | b';', ..]))
+}
+
+/// Returns the host and port by which the client has asked. HTTP/2 has them in the URI.
+fn authority(request: &Request) -> Option<Authority> {
+    let header = || {
+        request
+            .headers()
+            .get(header::HOST)?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()
+    };
+    request.uri().authority().cloned().or_else(header)
+}
+
+fn foreign_page() -> Response {
+    let text = "this web page may not ask: add its origin to --cors\n";
+    (StatusCode::FORBIDDEN, text).into_response()
+}
+
+async fn call(router: &Router, request: Request) -> Response {
+    let Ok(response) = router.clone().call(request).await;
+    response
+}

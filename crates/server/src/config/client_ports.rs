@@ -1,0 +1,130 @@
+//! The ports for clients, and what each of them serves.
+
+use std::path::Path;
+
+use super::urls::{listed, parse, resolve, several, socket};
+use super::{Address, Certificates, ConfigError, ServeArgs};
+
+/// A port for clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientPort {
+    /// The flag that names it.
+    pub flag: &'static str,
+    /// The host in its URL. A socket in the file system has none.
+    pub host: Option<String>,
+    /// The address on which the server listens.
+    pub address: Address,
+    /// The certificates, if clients can speak TLS here.
+    pub certificates: Option<Certificates>,
+    /// Whether clients can do without TLS.
+    pub is_open: bool,
+    /// The things that clients find there.
+    pub content: Content,
+}
+
+/// The things that clients find at a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// The API, and the pages about the server.
+    All,
+    /// Only gRPC.
+    Grpc,
+    /// All but gRPC.
+    Http,
+    /// Only the pages about the server.
+    Metrics,
+    /// The page that shows the group.
+    Page,
+}
+
+/// Returns all ports that the flags name.
+pub(super) fn of(args: &ServeArgs, data_dir: &Path) -> Result<Vec<ClientPort>, ConfigError> {
+    let certificates = args.client_certificates.certificates(data_dir);
+    if certificates.is_none() && args.client_certificates.trusted_ca_file.is_some() {
+        tracing::warn!(
+            "--trusted-ca-file has no effect without --cert-file: clients speak no TLS, and need no certificate"
+        );
+    }
+    if args.witness && args.listen_page_urls.is_some() {
+        return Err(ConfigError::WitnessPage);
+    }
+    let (http, metrics) = (&args.listen_client_http_urls, &args.listen_metrics_urls);
+    let content = match http {
+        Some(_) => Content::Grpc,
+        None => Content::All,
+    };
+    let flag = "--listen-client-urls";
+    let mut ports = Vec::new();
+    for url in several(flag, &args.listen_client_urls)? {
+        ports.push(client_port(flag, url, content, certificates.as_ref())?);
+    }
+    for (flag, urls, content) in [
+        ("--listen-client-http-urls", http, Content::Http),
+        ("--listen-metrics-urls", metrics, Content::Metrics),
+        ("--listen-page-urls", &args.listen_page_urls, Content::Page),
+    ] {
+        for url in urls.iter().flat_map(|it| listed(it)) {
+            ports.push(client_port(flag, url, content, certificates.as_ref())?);
+        }
+    }
+    Ok(joined(ports))
+}
+
+fn client_port(
+    flag: &'static str,
+    url: &str,
+    content: Content,
+    certificates: Option<&Certificates>,
+) -> Result<ClientPort, ConfigError> {
+    let (address, is_tls) = match socket(url) {
+        Some((path, is_tls)) => (Address::Unix(path.into()), is_tls),
+        None => {
+            let parts = parse(flag, url)?;
+            (Address::Tcp(resolve(flag, parts.authority)?), parts.is_tls)
+        }
+    };
+    match (is_tls, certificates) {
+        (true, None) => {
+            return Err(ConfigError::NoCertificate {
+                flag,
+                url: url.into(),
+                wanted: "--cert-file and --key-file, or --auto-tls",
+            });
+        }
+        (false, Some(_)) => {
+            let with = if socket(url).is_some() {
+                "unixs"
+            } else {
+                "https"
+            };
+            tracing::warn!("{flag}: {url} has no TLS; with {with}:// it has");
+        }
+        _ => {}
+    }
+    let certificates = certificates.filter(|_| is_tls).cloned();
+    Ok(ClientPort {
+        flag,
+        host: parse(flag, url).ok().map(|it| it.host().into()),
+        address,
+        certificates,
+        is_open: !is_tls,
+        content,
+    })
+}
+
+/// Joins the URLs of one port. As in etcd, it can be there for clients with TLS and for those without.
+fn joined(urls: Vec<ClientPort>) -> Vec<ClientPort> {
+    let mut ports: Vec<ClientPort> = Vec::new();
+    for url in urls {
+        let is_same =
+            |it: &&mut ClientPort| (&it.address, it.content) == (&url.address, url.content);
+        match ports.iter_mut().find(is_same) {
+            Some(port) => {
+                port.is_open |= url.is_open;
+                port.certificates = port.certificates.take().or(url.certificates);
+            }
+            None => ports.push(url),
+        }
+    }
+    ports
+}

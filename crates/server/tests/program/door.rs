@@ -1,0 +1,239 @@
+//! Requests that web pages can make a browser send, and the flags that restrict requests.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+
+use axum::http::{Request, StatusCode};
+use tonic::body::Body;
+use tonic::codegen::Service;
+
+use crate::bound::{BOUND, block_on};
+use crate::common::skipped::skipped;
+use crate::common::{Server, free_port};
+use crate::ctl::{ctl, soon, text, until};
+
+const PUT: &str = "/etcdserverpb.KV/Put";
+/// A message of gRPC that puts the key `k`.
+const PUT_MESSAGE: &str = "\0\0\0\0\x03\x0a\x01k";
+const PUT_JSON: &str = r#"{"key":"aw=="}"#;
+const LOCAL: &str = "Host: localhost";
+const FRIEND: &str = "http://friend.example:8000";
+
+/// Sends a request of HTTP/1.1, and returns the answer in small letters.
+fn ask(address: &str, line: &str, headers: &[&str], body: &str) -> String {
+    until("the port", || TcpStream::connect(address).is_ok());
+    let mut stream = TcpStream::connect(address).expect("the server listens");
+    stream.set_read_timeout(Some(BOUND)).expect("it can be set");
+    let (headers, length) = (headers.join("\r\n"), body.len());
+    let request = format!(
+        "{line} HTTP/1.1\r\n{headers}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+    );
+    stream.write_all(request.as_bytes()).expect("it is sent");
+    let mut answer = Vec::new();
+    // A server that hasn't read the body may reset the connection after its answer.
+    drop(stream.read_to_end(&mut answer));
+    text(&answer).to_lowercase()
+}
+
+fn code(answer: &str) -> &str {
+    answer.split(' ').nth(1).unwrap_or(answer)
+}
+
+/// Puts a key by HTTP/2 with these headers.
+fn put_by_http2(server: &Server, headers: &[(&str, &str)]) -> StatusCode {
+    let mut request = Request::post(format!("{}{PUT}", server.client_url));
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    let request = request.body(Body::new(PUT_MESSAGE.to_owned()));
+    block_on(async {
+        let mut channel = server.channel().await;
+        let ready = std::future::poll_fn(|context| channel.poll_ready(context));
+        ready.await.expect("it is connected");
+        let answer = channel.call(request.expect("it is a request")).await;
+        answer.expect("it is answered").status()
+    })
+}
+
+fn has_key(server: &Server) -> bool {
+    !soon(&server.client_url, &["get", "k"]).is_empty()
+}
+
+fn started(flags: &[&str]) -> Server {
+    let server = Server::ours_with(flags);
+    assert!(!has_key(&server));
+    server
+}
+
+#[test]
+fn only_grpc_reaches_the_services() {
+    let server = started(&["--cors=*"]);
+    for kind in ["text/plain", "application/grpc"] {
+        let headers = [LOCAL, &format!("Content-Type: {kind}")];
+        let line = format!("POST {PUT}");
+        let answer = ask(server.address(), &line, &headers, PUT_MESSAGE);
+        assert_eq!(code(&answer), "404", "{kind}");
+    }
+    for kind in ["text/plain", "application/grpc-web", "application/grpcx"] {
+        let answer = put_by_http2(&server, &[("content-type", kind)]);
+        assert_eq!(answer, StatusCode::NOT_FOUND, "{kind}");
+    }
+    let of_a_page = [("content-type", "application/grpc"), ("origin", FRIEND)];
+    assert_eq!(put_by_http2(&server, &of_a_page), StatusCode::FORBIDDEN);
+    assert!(!has_key(&server));
+    put_by_http2(&server, &[("content-type", "application/grpc+proto")]);
+    assert!(has_key(&server));
+}
+
+#[test]
+fn a_web_page_gets_in_only_if_it_is_named() {
+    let form = "Content-Type: application/x-www-form-urlencoded";
+    let put = |server: &Server, headers: &[&str]| {
+        let headers = [&[form], headers].concat();
+        ask(server.address(), "POST /v3/kv/put", &headers, PUT_JSON)
+    };
+    let (closed, open) = (started(&[]), started(&[&format!("--cors={FRIEND}")]));
+    for server in [&closed, &open] {
+        for headers in [
+            [LOCAL, "Origin: http://evil.example"],
+            [LOCAL, "Origin: null"],
+            // The page has given its own name the server's address.
+            ["Host: evil.example", "Origin: http://evil.example"],
+        ] {
+            assert_eq!(code(&put(server, &headers)), "403", "{headers:?}");
+        }
+        assert!(!has_key(server));
+    }
+    assert_eq!(code(&put(&closed, &[LOCAL])), "200", "curl sends this");
+    let answer = put(&open, &[LOCAL, &format!("Origin: {FRIEND}")]);
+    assert!(answer.contains(&format!("access-control-allow-origin: {FRIEND}")));
+    assert!(has_key(&closed) && has_key(&open));
+}
+
+#[test]
+fn restrictions_are_answered_as_by_etcd() {
+    let (cors, origin) = (format!("--cors={FRIEND}"), format!("Origin: {FRIEND}"));
+    let restricting = [
+        &cors,
+        "--host-whitelist=localhost,::1",
+        "--enable-grpc-gateway=false",
+    ];
+    let open = ["--cors=*", "--host-whitelist=*", "--enable-grpc-gateway"];
+    let evil = "Host: evil.example";
+    let check = |start: &dyn Fn(&[&str]) -> Server| {
+        let (restricted, open) = (start(&restricting), start(&open));
+        assert!(!has_key(&restricted) && !has_key(&open), "gRPC is free");
+        for (server, line, headers, expected, reader) in [
+            (&restricted, "GET /version", &[LOCAL][..], "200", None),
+            (&restricted, "GET /version", &["Host: [::1]:1"], "200", None),
+            (&restricted, "GET /version", &[evil], "421", None),
+            (&restricted, "POST /v3/kv/put", &[LOCAL], "404", None),
+            (
+                &restricted,
+                "OPTIONS /v3/kv/put",
+                &[LOCAL, &origin],
+                "200",
+                Some(FRIEND),
+            ),
+            (&open, "POST /v3/kv/put", &[evil, &origin], "200", Some("*")),
+        ] {
+            let answer = ask(server.address(), line, headers, PUT_JSON);
+            let mut lines = answer.lines();
+            let shared = lines.find_map(|it| it.strip_prefix("access-control-allow-origin: "));
+            assert_eq!(
+                (code(&answer), shared),
+                (expected, reader),
+                "{line} {headers:?}"
+            );
+        }
+    };
+    check(&Server::ours_with);
+    match std::env::var_os("LITTLE_RAFT_ETCD") {
+        Some(etcd) => check(&|flags| Server::etcd_with(Path::new(&etcd), flags)),
+        None => skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one"),
+    }
+}
+
+#[test]
+fn the_page_is_shown_only_by_names_of_its_own() {
+    let page = format!("127.0.0.1:{}", free_port());
+    let mut server = started(&[&format!("--listen-page-urls=http://{page}")]);
+    let about = |headers: &[&str]| code(&ask(&page, "GET /about", headers, "")).to_owned();
+    assert_eq!(about(&["Host: 10.0.0.1:8080"]), "200");
+    assert_eq!(about(&[LOCAL, "Origin: http://localhost"]), "200");
+    assert_eq!(about(&[LOCAL, "Origin: http://evil.example"]), "403");
+    assert_eq!(about(&["Host: proxy.example"]), "421");
+    server.kill();
+    server.set_flag("--host-whitelist", "proxy.example");
+    server.restart();
+    assert!(!has_key(&server));
+    assert_eq!(about(&["Host: proxy.example"]), "200");
+}
+
+#[test]
+fn each_port_has_only_what_its_flag_says() {
+    let [http, metrics] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let server = started(&[
+        &format!("--listen-client-http-urls=http://{http}"),
+        &format!("--listen-metrics-urls=http://{metrics}"),
+    ]);
+    for (address, version, gateway) in [
+        (server.address(), "404", "404"),
+        (&http, "200", "200"),
+        (&metrics, "200", "404"),
+    ] {
+        let got = ask(address, "GET /version", &[LOCAL], "");
+        let put = ask(address, "POST /v3/kv/put", &[LOCAL], PUT_JSON);
+        assert_eq!((code(&got), code(&put)), (version, gateway), "{address}");
+    }
+    for address in [&http, &metrics] {
+        assert!(!ctl(&["--endpoints", address, "get", "k"]).status.success());
+    }
+}
+
+#[test]
+fn a_witness_restricts_its_ports_as_other_members_do() {
+    let mut three = Server::two_and_a_witness();
+    let (witness, metrics) = (&mut three[2], format!("127.0.0.1:{}", free_port()));
+    witness.kill();
+    witness.set_flag("--listen-metrics-urls", &format!("http://{metrics}"));
+    witness.set_flag("--host-whitelist", "localhost");
+    witness.restart();
+    let status = "POST /v3/maintenance/status";
+    for (address, headers, expected) in [
+        (witness.address(), &[LOCAL][..], "200"),
+        (witness.address(), &["Host: evil.example"], "421"),
+        (witness.address(), &[LOCAL, "Origin: null"], "403"),
+        (&metrics, &[LOCAL], "404"),
+    ] {
+        let answer = ask(address, status, headers, "{}");
+        assert_eq!(code(&answer), expected, "{address} {headers:?}");
+    }
+}
+
+#[test]
+fn the_limits_of_calls_and_of_learners_count() {
+    let server = started(&["--max-concurrent-streams=7", "--max-learners=0"]);
+    let mut stream = TcpStream::connect(server.address()).expect("the server listens");
+    stream.set_read_timeout(Some(BOUND)).expect("it can be set");
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    stream.write_all(preface).expect("it is sent");
+    let mut head = [0; 9];
+    stream.read_exact(&mut head).expect("its settings come");
+    let mut settings = vec![0; head[2].into()];
+    stream.read_exact(&mut settings).expect("its settings come");
+    // MAX_CONCURRENT_STREAMS has the number 3.
+    assert!(settings.chunks(6).any(|it| it == [0, 3, 0, 0, 0, 7]));
+
+    let add = [
+        "member",
+        "add",
+        "m",
+        "--learner",
+        "--peer-urls=http://127.0.0.1:9",
+    ];
+    let refused = ctl(&[&["--endpoints", &server.client_url], &add[..]].concat());
+    assert!(!refused.status.success(), "{refused:?}");
+    assert!(text(&refused.stderr).contains("learner"), "{refused:?}");
+}
