@@ -1,10 +1,8 @@
-//! Certificates and keys in files, and the cryptography that they are for.
+//! Certificates and keys in files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::{Error as PemError, PemObject};
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
@@ -16,15 +14,6 @@ use tokio_rustls::rustls::pki_types::{
 pub struct FileError {
     path: PathBuf,
     reason: PemError,
-}
-
-/// Returns the cryptography that both sides use.
-#[allow(
-    deprecated,
-    reason = "the recommended one needs more than a C compiler on some machines"
-)]
-pub fn provider() -> Arc<CryptoProvider> {
-    ring::default_provider().into()
 }
 
 /// Returns the certificates in a file.

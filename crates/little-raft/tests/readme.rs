@@ -151,7 +151,10 @@ fn dependencies_point_down() {
             &["littleraft-core", "littleraft-wal", "littleraft-net"],
         ),
         ("api", &[]),
-        ("cli", &["littleraft-api", "littleraft-page"]),
+        (
+            "cli",
+            &["littleraft-api", "littleraft-net", "littleraft-page"],
+        ),
         ("page", &[]),
         (
             "server",
@@ -159,6 +162,7 @@ fn dependencies_point_down() {
                 "littleraft",
                 "littleraft-api",
                 "littleraft-cli",
+                "littleraft-net",
                 "littleraft-page",
                 "littleraft-sim",
             ],

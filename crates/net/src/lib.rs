@@ -49,6 +49,8 @@ mod tls;
 #[cfg(not(feature = "tls"))]
 #[path = "no_tls.rs"]
 mod tls;
+#[cfg(feature = "tls")]
+pub mod trust;
 mod wake;
 mod writer;
 

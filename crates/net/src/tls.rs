@@ -12,16 +12,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use rustls::client::WebPkiServerVerifier;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
-use rustls::server::WebPkiClientVerifier;
-use rustls::version::TLS13;
 use rustls::{
-    CertificateError, ClientConfig, ClientConnection, Error, RootCertStore, ServerConfig,
-    ServerConnection, Stream, StreamOwned,
+    CertificateError, ClientConfig, ClientConnection, Error, ServerConfig, ServerConnection,
+    Stream, StreamOwned,
 };
+
+use crate::trust::{self, Condition, Trust};
 
 /// The certificates with which replicas prove to each other that they belong together. Whoever has one that is signed by the
 /// same authority can speak as any member.
@@ -34,6 +33,8 @@ pub struct Tls {
     dialing: Option<(PathBuf, PathBuf)>,
     name: Option<String>,
     revoked: Option<PathBuf>,
+    condition: Option<Condition>,
+    cipher_suites: Option<Vec<u16>>,
 }
 
 /// The certificates of one replica, as PEM text.
@@ -56,6 +57,8 @@ impl Tls {
             dialing: None,
             name: None,
             revoked: None,
+            condition: None,
+            cipher_suites: None,
         }
     }
 
@@ -97,6 +100,20 @@ impl Tls {
     pub fn refuse_revoked(self, list: impl Into<PathBuf>) -> Self {
         let revoked = Some(list.into());
         Self { revoked, ..self }
+    }
+
+    /// Refuses peers whose certificate doesn't fulfil `condition`, whoever has signed it. The condition gets the certificate in DER.
+    #[must_use]
+    pub fn only_if(mut self, condition: impl Fn(&[u8]) -> bool + Send + Sync + 'static) -> Self {
+        self.condition = Some(Arc::new(condition));
+        self
+    }
+
+    /// Uses only these cipher suites, by their numbers at IANA. They may be of TLS 1.2, too. By default, all of TLS 1.3 are used.
+    #[must_use]
+    pub fn cipher_suites(mut self, numbers: impl Into<Vec<u16>>) -> Self {
+        self.cipher_suites = Some(numbers.into());
+        self
     }
 
     /// Checks that the certificates can be read, and fit each other.
@@ -153,30 +170,34 @@ impl Tls {
     }
 
     fn client_config(&self) -> io::Result<ClientConfig> {
-        let (own, key, authorities) = self.parsed(self.dialing.as_ref())?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(authorities, provider())
-            .with_crls(self.revoked()?)
-            .allow_unknown_revocation_status();
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])
+        let (own, key, trust) = self.parsed(self.dialing.as_ref())?;
+        let builder = ClientConfig::builder_with_provider(self.provider())
+            .with_safe_default_protocol_versions()
             .map_err(unusable)?
-            .with_webpki_verifier(verifier.build().map_err(unusable)?);
+            .dangerous()
+            .with_custom_certificate_verifier(trust.in_servers().map_err(unusable)?);
         builder.with_client_auth_cert(own, key).map_err(unusable)
     }
 
     fn server_config(&self) -> io::Result<ServerConfig> {
-        let (own, key, authorities) = self.parsed(None)?;
-        let verifier = WebPkiClientVerifier::builder_with_provider(authorities, provider())
-            .with_crls(self.revoked()?)
-            .allow_unknown_revocation_status();
-        let builder = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])
+        let (own, key, trust) = self.parsed(None)?;
+        let builder = ServerConfig::builder_with_provider(self.provider())
+            .with_safe_default_protocol_versions()
             .map_err(unusable)?
-            .with_client_cert_verifier(verifier.build().map_err(unusable)?);
+            .with_client_cert_verifier(trust.in_clients().map_err(unusable)?);
         let mut config = builder.with_single_cert(own, key).map_err(unusable)?;
         // A dialer takes any byte after the handshake for the end of the connection.
         config.send_tls13_tickets = 0;
         Ok(config)
+    }
+
+    fn provider(&self) -> Arc<CryptoProvider> {
+        if let Some(numbers) = &self.cipher_suites {
+            return trust::provider_with(numbers).into();
+        }
+        let mut provider = trust::provider();
+        provider.cipher_suites.retain(|it| it.tls13().is_some());
+        provider.into()
     }
 
     fn revoked(&self) -> io::Result<Vec<CertificateRevocationListDer<'static>>> {
@@ -205,31 +226,21 @@ impl Tls {
         let certificates = |pem: &[u8]| CertificateDer::pem_slice_iter(pem).collect();
         let own: Vec<_> = Result::map_err(certificates(&pem.own), unusable)?;
         let key = PrivateKeyDer::from_pem_slice(&pem.key).map_err(unusable)?;
-        let all: Vec<_> = Result::map_err(certificates(&pem.authorities), unusable)?;
-        let mut authorities = RootCertStore::empty();
-        authorities.add_parsable_certificates(all);
-        Ok((own, key, authorities.into()))
+        let trust = Trust {
+            authorities: Result::map_err(certificates(&pem.authorities), unusable)?,
+            revoked: self.revoked()?,
+            condition: self.condition.clone(),
+        };
+        Ok((own, key, trust))
     }
 }
 
-type Parsed = (
-    Vec<CertificateDer<'static>>,
-    PrivateKeyDer<'static>,
-    Arc<RootCertStore>,
-);
+type Parsed = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>, Trust);
 
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Tls")
     }
-}
-
-#[allow(
-    deprecated,
-    reason = "the recommended one needs more than a C compiler on some machines"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    ring::default_provider().into()
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
@@ -250,6 +261,9 @@ fn explained(error: Error) -> io::Error {
     let advice = match &error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "; its certificate must be signed by an authority that this replica knows"
+        }
+        Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure) => {
+            "; its certificate is not among those that this replica allows"
         }
         Error::InvalidCertificate(_) | Error::NoCertificatesPresented => {
             "; give it another certificate"

@@ -13,8 +13,10 @@ use little_raft_cli::times::seconds;
 
 mod access;
 mod advertised;
+mod allowed_names;
 mod auth_token;
 mod certificates;
+mod ciphers;
 mod client_ports;
 pub mod environment;
 mod error;
@@ -30,9 +32,12 @@ mod urls;
 
 use crate::data_dir::recorded;
 pub use access::{Access, AccessArgs, AllowList};
+pub use allowed_names::AllowedNames;
+pub(crate) use allowed_names::common_name;
 use auth_token::auth_token;
 pub use auth_token::{AuthToken, JwtArgs};
 pub use certificates::{Certificates, ClientCertificateArgs};
+pub use ciphers::{CipherArgs, TlsVersion};
 pub use client_ports::{ClientPort, Content};
 pub use error::ConfigError;
 pub use etcd_flags::EtcdFlags;
@@ -88,6 +93,9 @@ pub struct ServeArgs {
     /// The certificates for https:// peer URLs.
     #[command(flatten)]
     pub peer_certificates: PeerCertificateArgs,
+    /// The versions of TLS and the cipher suites.
+    #[command(flatten)]
+    pub ciphers: CipherArgs,
     /// new: the members in --initial-cluster found a cluster; existing: this replica joins a running cluster, or did
     /// so earlier.
     #[arg(long, value_enum, default_value = "new")]
@@ -276,9 +284,11 @@ impl Config {
             name_witnesses(args, &mut founders)?;
         }
         let listens = several("--listen-peer-urls", &args.listen_peer_urls)?;
+        let cipher_suites = args.ciphers.suites()?;
         let peer_tls = peer_tls(listens[0], args)?;
+        let peer_tls = peer_tls.map(|tls| tls.cipher_suites(&cipher_suites[..]));
         check_schemes(&listens, if has_begun { &[] } else { &founders })?;
-        let client_ports = client_ports::of(args, &data_dir)?;
+        let client_ports = client_ports::of(args, &data_dir, &cipher_suites)?;
         let advertised = args
             .advertise_client_urls
             .as_ref()

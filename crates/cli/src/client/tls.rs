@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::{ArgAction, Args};
 use hyper_util::rt::TokioIo;
+use little_raft_net::trust::{Trust, provider};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -28,7 +29,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
 use super::ClientError;
-use crate::pem::{FileError, certificates, key, provider};
+use crate::pem::{FileError, certificates, key};
 
 /// Time that a server has to refuse this client's certificate.
 const JUDGEMENT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -80,14 +81,14 @@ impl TlsArgs {
 
     pub(super) fn config(&self) -> Result<ClientConfig, ClientError> {
         let bad = |error: FileError| ClientError::Usage(error.to_string());
-        let builder = ClientConfig::builder_with_provider(provider());
+        let builder = ClientConfig::builder_with_provider(provider().into());
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.expect("there are ciphers for each version");
-        let builder = match self.insecure_skip_tls_verify {
-            true => builder
+        let builder = match self.verifier().map_err(bad)? {
+            Some(verifier) => builder
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(Anybody(provider()))),
-            false => builder.with_root_certificates(self.roots().map_err(bad)?),
+                .with_custom_certificate_verifier(verifier),
+            None => builder.with_root_certificates(RootCertStore::empty()),
         };
         let mut config = match (&self.cert, &self.key) {
             (Some(cert), Some(path)) => builder
@@ -105,13 +106,19 @@ impl TlsArgs {
         Ok(config)
     }
 
-    fn roots(&self) -> Result<RootCertStore, FileError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.cacert {
-            Some(path) => certificates(path)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        });
-        Ok(roots)
+    /// Returns the check of servers, or `None` if no authority is known.
+    fn verifier(&self) -> Result<Option<Arc<dyn ServerCertVerifier>>, FileError> {
+        if self.insecure_skip_tls_verify {
+            return Ok(Some(Arc::new(Anybody(provider()))));
+        }
+        let trust = Trust {
+            authorities: match &self.cacert {
+                Some(path) => certificates(path)?,
+                None => rustls_native_certs::load_native_certs().certs,
+            },
+            ..Trust::default()
+        };
+        Ok(trust.in_servers().ok())
     }
 }
 
@@ -185,7 +192,7 @@ pub(super) fn advice(failure: &str) -> &'static str {
 
 /// Accepts every certificate.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct Anybody(CryptoProvider);
 
 impl ServerCertVerifier for Anybody {
     fn verify_server_cert(

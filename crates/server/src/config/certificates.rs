@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgAction, Args};
 
+use super::AllowedNames;
+
 /// The certificates for https:// client URLs.
 #[derive(Args, Clone, Debug)]
 pub struct ClientCertificateArgs {
@@ -27,6 +29,9 @@ pub struct ClientCertificateArgs {
         action = ArgAction::Set
     )]
     pub client_cert_auth: bool,
+    /// Let in only clients whose certificate is for one of these host names or IP addresses, separated by commas.
+    #[arg(long, requires = "trusted_ca_file")]
+    pub client_cert_allowed_hostname: Option<String>,
     /// Let in no client whose certificate is in this list of revoked ones: a CRL in a PEM or DER file, read anew for each
     /// client.
     #[arg(long, requires = "trusted_ca_file")]
@@ -54,24 +59,35 @@ pub struct Certificates {
     pub trusted: Option<PathBuf>,
     /// The list of revoked certificates.
     pub revoked: Option<PathBuf>,
+    /// The names of which a client's certificate must have one.
+    pub allowed: Option<AllowedNames>,
+    /// The numbers of the cipher suites that may be used.
+    pub cipher_suites: Vec<u16>,
     /// Whether the server makes its own certificate and key if they are missing.
     pub is_made: bool,
 }
 
 impl ClientCertificateArgs {
     /// Returns the certificates, or `None` if the flags ask for none.
-    pub(super) fn certificates(&self, data_dir: &Path) -> Option<Certificates> {
+    pub(super) fn certificates(
+        &self,
+        data_dir: &Path,
+        cipher_suites: &[u16],
+    ) -> Option<Certificates> {
         let made = data_dir.join("fixtures/client");
         let (own, key, is_made) = match (&self.cert_file, &self.key_file) {
             (Some(own), Some(key)) => (own.clone(), key.clone(), false),
             _ if self.auto_tls => (made.join("cert.pem"), made.join("key.pem"), true),
             _ => return None,
         };
+        let hosts = self.client_cert_allowed_hostname.clone();
         Some(Certificates {
             own,
             key,
             trusted: self.trusted_ca_file.clone(),
             revoked: self.client_crl_file.clone(),
+            allowed: hosts.map(AllowedNames::Hosts),
+            cipher_suites: cipher_suites.into(),
             is_made,
         })
     }

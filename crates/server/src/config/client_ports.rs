@@ -38,8 +38,14 @@ pub enum Content {
 }
 
 /// Returns all ports that the flags name.
-pub(super) fn of(args: &ServeArgs, data_dir: &Path) -> Result<Vec<ClientPort>, ConfigError> {
-    let certificates = args.client_certificates.certificates(data_dir);
+pub(super) fn of(
+    args: &ServeArgs,
+    data_dir: &Path,
+    cipher_suites: &[u16],
+) -> Result<Vec<ClientPort>, ConfigError> {
+    let certificates = args
+        .client_certificates
+        .certificates(data_dir, cipher_suites);
     if certificates.is_none() && args.client_certificates.trusted_ca_file.is_some() {
         tracing::warn!(
             "--trusted-ca-file has no effect without --cert-file: clients speak no TLS, and need no certificate"

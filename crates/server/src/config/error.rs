@@ -148,6 +148,18 @@ pub enum ConfigError {
     /// A witness can't show the group: it has neither the users nor the members' names.
     #[error("--listen-page-urls: a witness has no page; give this flag to another member")]
     WitnessPage,
+    /// The server has none of the cipher suites.
+    #[error("--cipher-suites names none that this server has: {known}")]
+    NoCipherSuite {
+        /// The names of those that it has.
+        known: String,
+    },
+    /// No version of TLS can be spoken.
+    #[error(
+        "no version of TLS is left: --tls-min-version must not be above --tls-max-version, and TLS 1.2 needs one of its own \
+         suites in --cipher-suites"
+    )]
+    NoTlsVersion,
     /// A flag of etcd asks for something that doesn't exist here, and can't be passed over.
     #[error("--{flag}: {instead}")]
     Unavailable {

@@ -11,7 +11,6 @@ const UNUSED: &[(&str, &str)] = &[
     ("backend-batch-limit", "0"),
     ("backend-bbolt-freelist-type", "map"),
     ("bootstrap-defrag-threshold-megabytes", "0"),
-    ("cipher-suites", ""),
     ("client-cert-file", ""),
     ("client-key-file", ""),
     ("compact-hash-check-time", "1m"),
@@ -59,7 +58,7 @@ const UNUSED: &[(&str, &str)] = &[
     ("experimental-enable-v2v3", ""),
     ("experimental-initial-corrupt-check", "true"),
     ("experimental-memory-mlock", "false"),
-    ("experimental-peer-skip-client-san-verification", "false"),
+    ("experimental-peer-skip-client-san-verification", "true"),
     ("experimental-snapshot-catchup-entries", ""),
     ("experimental-stop-grpc-service-on-defrag", "false"),
     ("experimental-txn-mode-write-with-shared-buffer", "true"),
@@ -80,7 +79,7 @@ const UNUSED: &[(&str, &str)] = &[
     ("max-wals", ""),
     ("memory-mlock", "false"),
     ("peer-client-cert-auth", "true"),
-    ("peer-skip-client-san-verification", "false"),
+    ("peer-skip-client-san-verification", "true"),
     ("pre-vote", "true"),
     ("proxy-dial-timeout", ""),
     ("proxy-failure-wait", ""),
@@ -94,8 +93,6 @@ const UNUSED: &[(&str, &str)] = &[
     ("socket-reuse-address", "false"),
     ("socket-reuse-port", "false"),
     ("strict-reconfig-check", "true"),
-    ("tls-max-version", ""),
-    ("tls-min-version", ""),
     ("unsafe-no-fsync", "false"),
     ("v2-deprecation", ""),
     ("wal-dir", ""),
@@ -103,14 +100,9 @@ const UNUSED: &[(&str, &str)] = &[
     ("warning-unary-request-duration", ""),
 ];
 
-/// Flags that can't be passed over: without them, the server would begin another cluster than the one that was meant, or let in
-/// more clients. Each has the value that asks for what happens here anyway, and the way to get what it stands for.
+/// Flags that can't be passed over: without them, the server would begin another cluster than the one that was meant.
+/// Each has the value that asks for what happens here anyway, and the way to get what it stands for.
 const REFUSED: &[(&str, &str, &str)] = &[
-    (
-        "client-cert-allowed-hostname",
-        "",
-        "every certificate that --trusted-ca-file has signed is let in; sign those of your clients with a CA of their own",
-    ),
     (
         "discovery",
         "",
@@ -135,16 +127,6 @@ const REFUSED: &[(&str, &str, &str)] = &[
         "force-new-cluster",
         "false",
         "`little-raft recover` makes a stopped replica the only member of a new cluster",
-    ),
-    (
-        "peer-cert-allowed-cn",
-        "",
-        "every certificate that --peer-trusted-ca-file has signed is let in; sign those of the members with a CA of their own",
-    ),
-    (
-        "peer-cert-allowed-hostname",
-        "",
-        "every certificate that --peer-trusted-ca-file has signed is let in; sign those of the members with a CA of their own",
     ),
     (
         "proxy",
@@ -178,6 +160,9 @@ fn consequence(flag: &str) -> &'static str {
     match flag {
         "wal-dir" => ": the log is in --data-dir",
         "peer-client-cert-auth" => ": under TLS, members always want a certificate from each other",
+        "peer-skip-client-san-verification" => {
+            ": a member may connect from any host; --peer-cert-allowed-hostname restricts its certificate"
+        }
         _ => "",
     }
 }

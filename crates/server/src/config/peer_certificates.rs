@@ -10,6 +10,8 @@ use rcgen::{
 };
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 
+use super::AllowedNames;
+
 /// The certificates for https:// peer URLs.
 #[derive(Args, Clone, Debug)]
 pub struct PeerCertificateArgs {
@@ -28,6 +30,16 @@ pub struct PeerCertificateArgs {
     /// Listen only to members with a certificate that one of these has signed: a PEM file.
     #[arg(long)]
     pub peer_trusted_ca_file: Option<PathBuf>,
+    /// Speak only with members whose certificate has one of these common names, separated by commas.
+    #[arg(long, requires = "peer_cert_file")]
+    pub peer_cert_allowed_cn: Option<String>,
+    /// Speak only with members whose certificate is for one of these host names or IP addresses, separated by commas.
+    #[arg(
+        long,
+        requires = "peer_cert_file",
+        conflicts_with = "peer_cert_allowed_cn"
+    )]
+    pub peer_cert_allowed_hostname: Option<String>,
     /// Listen to no member whose certificate is in this list of revoked ones: a CRL in a PEM or DER file, read anew for each
     /// connection.
     #[arg(long, requires = "peer_cert_file")]
@@ -56,6 +68,12 @@ impl PeerCertificateArgs {
         let tls = match (&self.peer_client_cert_file, &self.peer_client_key_file) {
             (Some(own), Some(key)) => tls.dial_with(own, key),
             _ => tls,
+        };
+        let common = self.peer_cert_allowed_cn.clone().map(AllowedNames::Common);
+        let hosts = self.peer_cert_allowed_hostname.clone();
+        let tls = match common.or(hosts.map(AllowedNames::Hosts)) {
+            Some(names) => tls.only_if(move |certificate| names.allow(certificate)),
+            None => tls,
         };
         Some(match &self.peer_crl_file {
             Some(list) => tls.refuse_revoked(list),

@@ -298,6 +298,8 @@ mod tests {
             key: dir.join("key.pem"),
             trusted: None,
             revoked: None,
+            allowed: None,
+            cipher_suites: vec![0x1301],
             is_made: true,
         };
         let handshakes = Handshakes::new(certificates, vec!["localhost".into()], false);

@@ -5,19 +5,19 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft_cli::pem::{FileError, certificates, key, provider, revoked};
+use little_raft_cli::pem::{FileError, certificates, key, revoked};
+use little_raft_net::trust::{Condition, Trust, provider_with};
 use rustix::net::{RecvFlags, recv};
 use tokio::io::Interest;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
-use tokio_rustls::rustls::{CertificateError, Error, RootCertStore, ServerConfig};
+use tokio_rustls::rustls::server::VerifierBuilderError;
+use tokio_rustls::rustls::{CertificateError, Error, ServerConfig};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::connections::Bytes;
 use super::listener::Stream;
-use crate::config::Certificates;
+use crate::config::{self, Certificates};
 use crate::data_dir;
 
 /// The error of certificates that can't be used.
@@ -137,27 +137,25 @@ async fn begins_with_tls(stream: &Stream) -> io::Result<bool> {
 pub(crate) fn common_name(stream: &TlsStream<Stream>) -> Option<Arc<str>> {
     let (_, session) = stream.get_ref();
     let own = session.peer_certificates()?.first()?;
-    let (_, certificate) = X509Certificate::from_der(own).ok()?;
-    let name = certificate.subject().iter_common_name().next()?;
-    Some(name.as_str().ok()?.into())
+    config::common_name(own).map(Into::into)
 }
 
 fn server_config(files: &Certificates) -> Result<ServerConfig, TlsError> {
-    let builder = ServerConfig::builder_with_provider(provider());
+    let builder = ServerConfig::builder_with_provider(provider_with(&files.cipher_suites).into());
     let builder = builder.with_safe_default_protocol_versions();
-    let builder = builder.expect("there are ciphers for each version");
+    let builder = builder.expect("the settings have a cipher suite");
     let builder = match &files.trusted {
         None => builder.with_no_client_auth(),
         Some(path) => {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(certificates(path)?);
             let revoked = files.revoked.as_deref().map(revoked).transpose()?;
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider())
-                .with_crls(revoked.unwrap_or_default())
-                // There may be CAs without a list.
-                .allow_unknown_revocation_status();
-            let path = path.clone();
-            let verifier = verifier.build();
+            let allowed = files.allowed.clone();
+            let trust = Trust {
+                authorities: certificates(path)?,
+                revoked: revoked.unwrap_or_default(),
+                condition: allowed
+                    .map(|names| -> Condition { Arc::new(move |it| names.allow(it)) }),
+            };
+            let (verifier, path) = (trust.in_clients(), path.clone());
             let verifier = verifier.map_err(|reason| TlsError::Trusted { path, reason })?;
             builder.with_client_cert_verifier(verifier)
         }
@@ -194,6 +192,12 @@ fn advice(error: &io::Error) -> &'static str {
         }
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
             "; give it a certificate signed by --trusted-ca-file, or add its CA to that file"
+        }
+        Some(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => {
+            "; give it a certificate for a name in --client-cert-allowed-hostname"
+        }
+        Some(Error::PeerIncompatible(_)) => {
+            "; it needs a version and a cipher suite that --tls-min-version, --tls-max-version and --cipher-suites allow"
         }
         Some(Error::InvalidCertificate(_)) => "; give it another certificate",
         Some(Error::InvalidMessage(_)) => "; it must speak TLS: give it a URL with https://",

@@ -51,6 +51,17 @@ impl Authority {
         self.folder.join("ca.pem")
     }
 
+    /// Returns its own certificate with its key.
+    pub fn own(&self) -> Issued {
+        let key = self.folder.join("ca.key");
+        fs::write(&key, self.issuer.key().serialize_pem()).expect("it is writable");
+        Issued {
+            certificate: self.certificate(),
+            key,
+            serial_number: SerialNumber::from(0),
+        }
+    }
+
     /// Writes the list of all certificates that are revoked, and returns its file.
     pub fn revoke(&self, revoked: &[&Issued]) -> PathBuf {
         let revoked = revoked.iter().map(|it| RevokedCertParams {
@@ -93,7 +104,8 @@ impl Authority {
         self.issue_with(name, |params| params.not_after = date_time_ymd(year, 1, 1))
     }
 
-    fn issue_with(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Issued {
+    /// Returns a certificate for this machine, after `change` has changed its content.
+    pub fn issue_with(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Issued {
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let mut params = CertificateParams::new(hosts).expect("they are names");
         params.distinguished_name.push(DnType::CommonName, name);

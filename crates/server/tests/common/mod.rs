@@ -158,7 +158,7 @@ impl Server {
     }
 
     fn start(program: &Path, first: &[&str]) -> Self {
-        let peer_url = format!("http://127.0.0.1:{}", free_port());
+        let peer_url = url(first, ["--peer-cert-file", "--peer-auto-tls"]);
         Self::start_member(program, first, &peer_url, &format!("default={peer_url}"))
     }
 

@@ -48,6 +48,7 @@ mod skip;
 mod spellings;
 mod terminal;
 mod tls;
+mod tls_rules;
 mod tokens;
 #[path = "../told/mod.rs"]
 mod told;

@@ -82,8 +82,8 @@ fn who_has_the_right_certificate_is_served_and_everybody_else_hears_why_not() {
         let refused = put(&server, &authority, certificate.as_ref());
         let refused = refused.expect_err("it is refused");
         assert!(refused.contains(client_says), "{certificate:?}: {refused}");
-        let said = server.said();
-        assert!(said.contains(server_says), "{certificate:?}: {said}");
+        // The server writes its log after it has told the client.
+        until(server_says, || server.said().contains(server_says));
     }
 }
 
@@ -152,7 +152,7 @@ fn a_revoked_certificate_lets_nobody_in_any_more() {
     serves(&server, &authority, &eve);
     authority.revoke(&[&eve]);
     put(&server, &authority, Some(&eve)).expect_err("it is revoked");
-    assert!(server.said().contains("Revoked"), "{}", server.said());
+    until("the reason", || server.said().contains("Revoked"));
     put(&server, &authority, Some(&ann)).expect("it is not revoked");
     // A file without any list would revoke nobody.
     fs::copy(&ca, &list).expect("it is writable");

@@ -1,0 +1,176 @@
+//! Certificates with `CA:TRUE` at the end of a chain. `openssl req -x509` makes such ones by default, and Go accepts them.
+//!
+//! rustls refuses them, and has no option for that. So it gets a copy that says `CA:FALSE`, and makes all its checks on that copy: chain,
+//! times, names, purposes and revocation. Only the signature is checked with the flag as it was signed. A certificate can lose the
+//! right to sign others in this way, and never gain it.
+
+use std::sync::{Arc, LazyLock};
+
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
+};
+
+const BOOLEAN: u8 = 0x01;
+const OCTET_STRING: u8 = 0x04;
+const OBJECT_IDENTIFIER: u8 = 0x06;
+const SEQUENCE: u8 = 0x30;
+/// The tag of the extensions in a certificate.
+const EXTENSIONS: u8 = 0xa3;
+/// The identifier of the extension with the flag: 2.5.29.19.
+const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
+const TRUE: u8 = 0xff;
+const FALSE: u8 = 0;
+
+/// Returns the certificate with `CA:FALSE` in place of `CA:TRUE`. Any other one is returned as it is.
+pub(super) fn cleared(certificate: &[u8]) -> CertificateDer<'_> {
+    let flag = content(certificate, SEQUENCE).and_then(flag);
+    match flag.filter(|it| **it == TRUE) {
+        Some(flag) => replaced(certificate, flag, FALSE).into(),
+        None => certificate.into(),
+    }
+}
+
+/// Returns the cryptography that takes the signature of a certificate for that of its [`cleared`] copy, too.
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    static ALL: LazyLock<Vec<Algorithm>> = LazyLock::new(|| {
+        let usual = super::provider().signature_verification_algorithms.all;
+        usual.iter().map(|it| Algorithm(*it)).collect()
+    });
+    static REFERENCES: LazyLock<Vec<&dyn SignatureVerificationAlgorithm>> =
+        LazyLock::new(|| ALL.iter().map(|it| it as _).collect());
+    let mut provider = super::provider();
+    provider.signature_verification_algorithms.all = &REFERENCES;
+    provider.into()
+}
+
+#[derive(Debug)]
+struct Algorithm(&'static dyn SignatureVerificationAlgorithm);
+
+impl SignatureVerificationAlgorithm for Algorithm {
+    fn verify_signature(
+        &self,
+        public_key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
+        let verify = |message: &[u8]| self.0.verify_signature(public_key, message, signature);
+        verify(message).or_else(|invalid| {
+            let flag = flag(message).filter(|it| **it == FALSE).ok_or(invalid)?;
+            verify(&replaced(message, flag, TRUE))
+        })
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.0.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.0.signature_alg_id()
+    }
+}
+
+/// Returns the byte of the flag in the signed part of a certificate, at which `signed` begins (RFC 5280, 4.1 and 4.2.1.9).
+fn flag(signed: &[u8]) -> Option<&u8> {
+    let extensions = content(content(content(signed, SEQUENCE)?, EXTENSIONS)?, SEQUENCE)?;
+    let mut extensions = values(extensions).map(|(_, extension)| extension);
+    let found = extensions.find(|it| content(it, OBJECT_IDENTIFIER) == Some(BASIC_CONSTRAINTS))?;
+    content(content(content(found, OCTET_STRING)?, SEQUENCE)?, BOOLEAN)?.first()
+}
+
+/// Returns a copy of `all` in which `byte`, which is one of its bytes, has another value.
+fn replaced(all: &[u8], byte: &u8, value: u8) -> Vec<u8> {
+    let replace = |it: &u8| if std::ptr::eq(it, byte) { value } else { *it };
+    all.iter().map(replace).collect()
+}
+
+/// Returns the content of the first value with this tag.
+fn content(der: &[u8], tag: u8) -> Option<&[u8]> {
+    values(der).find_map(|(found, content)| (found == tag).then_some(content))
+}
+
+/// Returns tag and content of the values in DER that follow each other, up to the first one that can't be read. TLS has no
+/// certificates of more than 64 KiB.
+fn values(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+    std::iter::from_fn(move || {
+        let (tag, length, rest) = match der {
+            [tag, length @ 0..=0x7f, rest @ ..] | [tag, 0x81, length, rest @ ..] => {
+                (*tag, u16::from(*length), rest)
+            }
+            [tag, 0x82, high, low, rest @ ..] => (*tag, u16::from_be_bytes([*high, *low]), rest),
+            _ => return None,
+        };
+        let (content, rest) = rest.split_at_checked(length.into())?;
+        der = rest;
+        Some((tag, content))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+    use rustls::pki_types::UnixTime;
+
+    use super::*;
+    use crate::trust::Trust;
+
+    fn params(name: &str, is_ca: IsCa) -> (CertificateParams, KeyPair) {
+        let mut params = CertificateParams::default();
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, name);
+        params.is_ca = is_ca;
+        (params, KeyPair::generate().unwrap())
+    }
+
+    fn authority() -> CertifiedIssuer<'static, KeyPair> {
+        let (params, key) = params("ca", IsCa::Ca(BasicConstraints::Unconstrained));
+        CertifiedIssuer::self_signed(params, key).unwrap()
+    }
+
+    fn is_accepted(by: &CertificateDer<'static>, own: &[u8], between: &[&[u8]]) -> bool {
+        let trust = Trust {
+            authorities: vec![by.clone()],
+            ..Trust::default()
+        };
+        let between: Vec<_> = between.iter().map(|it| (*it).into()).collect();
+        let verifier = trust.in_clients().unwrap();
+        let verified = verifier.verify_client_cert(&own.into(), &between, UnixTime::now());
+        verified.is_ok()
+    }
+
+    #[test]
+    fn nothing_but_the_flag_may_differ_from_what_was_signed() {
+        let ca = authority();
+        let (params, key) = params("client", IsCa::Ca(BasicConstraints::Constrained(0)));
+        let own = params.signed_by(&key, &ca).unwrap();
+        assert!(is_accepted(ca.der(), own.der(), &[]));
+        for at in 0..own.der().len() {
+            let mut changed = own.der().to_vec();
+            changed[at] ^= 0xff;
+            let is_flag = changed[..] == cleared(own.der())[..];
+            assert_eq!(is_accepted(ca.der(), &changed, &[]), is_flag, "byte {at}");
+        }
+    }
+
+    #[test]
+    fn no_certificate_gains_the_right_to_sign() {
+        let ca = authority();
+        let (mut client, key) = params("client", IsCa::Ca(BasicConstraints::Unconstrained));
+        let may_sign = CertifiedIssuer::signed_by(client.clone(), &key, &ca).unwrap();
+        // DER leaves out a flag that is false, but some authorities write it.
+        let without = [SEQUENCE, 3, BOOLEAN, 1, FALSE];
+        let without = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 19], without.into());
+        (client.is_ca, client.custom_extensions) = (IsCa::NoCa, vec![without]);
+        let may_not = client.signed_by(&key, &ca).unwrap();
+        let may_not = &may_not.der()[..];
+        let flag = content(may_not, SEQUENCE).and_then(flag).unwrap();
+        let forged = replaced(may_not, flag, TRUE);
+
+        let (root, key) = params("root", IsCa::NoCa);
+        let root = root.signed_by(&key, &may_sign).unwrap();
+        assert!(is_accepted(ca.der(), root.der(), &[may_sign.der()]));
+        assert!(!is_accepted(ca.der(), root.der(), &[may_not]));
+        assert!(!is_accepted(ca.der(), root.der(), &[&forged]));
+    }
+}

@@ -1,0 +1,242 @@
+//! The certificates, versions and cipher suites that get in, at the client port and at the peer port. A real etcd is asked the same.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+
+use little_raft_cli::pem::{certificates, key};
+use little_raft_net::trust::{Trust, provider_with};
+use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
+
+use crate::bound::BOUND;
+use crate::common::authority::{Authority, Issued};
+use crate::common::skipped::skipped;
+use crate::common::{Folder, Server};
+use crate::ctl::{ctl, soon, until};
+
+const TLS13: u16 = 0x1301;
+/// Suites of TLS 1.2.
+const AES: u16 = 0xc02c;
+const CHACHA: u16 = 0xcca9;
+
+/// An authority, and the certificate that a server has of it.
+struct Site {
+    authority: Authority,
+    own: Issued,
+    folder: Folder,
+}
+
+impl Site {
+    fn new() -> Self {
+        let folder = Folder::new();
+        let authority = Authority::new(&folder.0);
+        let own = authority.issue("member");
+        Self {
+            authority,
+            own,
+            folder,
+        }
+    }
+
+    /// Returns the flags for TLS at both ports, and `more`.
+    fn flags(&self, more: &[&str]) -> Vec<String> {
+        let files = [
+            ("cert-file", &self.own.certificate),
+            ("key-file", &self.own.key),
+            ("trusted-ca-file", &self.authority.certificate()),
+        ];
+        let mut flags: Vec<String> = more.iter().map(|it| (*it).into()).collect();
+        for side in ["", "peer-"] {
+            for (flag, file) in files {
+                flags.extend([format!("--{side}{flag}"), file.display().to_string()]);
+            }
+        }
+        flags
+    }
+
+    /// Runs `check` with the client URL and the peer URL of our server, and then with those of etcd.
+    fn on_both(&self, more: &[&str], check: impl Fn(&str, &str)) {
+        let flags = self.flags(more);
+        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+        let check = |server: Server| check(&server.client_url, &server.flag("--listen-peer-urls"));
+        check(Server::ours_with(&flags));
+        match std::env::var_os("LITTLE_RAFT_ETCD") {
+            Some(etcd) => check(Server::etcd_with(Path::new(&etcd), &flags)),
+            None => skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one"),
+        }
+    }
+
+    /// Returns whether a port lets in a client that has only this cipher suite.
+    fn gets_in(&self, url: &str, own: &Issued, suite: u16) -> bool {
+        let read = |path: &Path| certificates(path).expect("it was written");
+        let trust = Trust {
+            authorities: read(&self.authority.certificate()),
+            ..Trust::default()
+        };
+        let config = ClientConfig::builder_with_provider(provider_with(&[suite]).into())
+            .with_safe_default_protocol_versions()
+            .expect("there is a suite")
+            .dangerous()
+            .with_custom_certificate_verifier(trust.in_servers().expect("there is an authority"))
+            .with_client_auth_cert(
+                read(&own.certificate),
+                key(&own.key).expect("it was written"),
+            );
+        let name = "localhost".try_into().expect("it is a name");
+        let session = ClientConnection::new(config.expect("they fit").into(), name);
+        let address = url.trim_start_matches("https://");
+        until("the port", || TcpStream::connect(address).is_ok());
+        let socket = TcpStream::connect(address).expect("the server listens");
+        socket.set_read_timeout(Some(BOUND)).expect("it can be set");
+        let mut stream = StreamOwned::new(session.expect("it begins"), socket);
+        // A server refuses with an alert of TLS. Else it answers, or hangs up because this is no member's greeting.
+        let request = format!("GET /version HTTP/1.0\r\nFiller: {:200}x\r\n\r\n", "");
+        let sent = stream.write_all(request.as_bytes());
+        let answer = sent.and_then(|()| stream.read(&mut [0]));
+        !answer.is_err_and(|error| error.kind() == ErrorKind::InvalidData)
+    }
+
+    /// Starts three members with these flags, and puts a key with our own client.
+    fn three_agree(&self, more: &[&str]) {
+        let flags = self.flags(more);
+        let three = Server::three_with(&flags.iter().map(String::as_str).collect::<Vec<_>>());
+        let put = [
+            format!("--cacert={}", self.authority.certificate().display()),
+            format!("--cert={}", self.own.certificate.display()),
+            format!("--key={}", self.own.key.display()),
+        ];
+        soon(
+            &three[0].client_url,
+            &[&put[0], &put[1], &put[2], "put", "key", "x"],
+        );
+    }
+}
+
+/// Waits until the server answers. Before that, it opens the peer port for a moment, to see whether that is free.
+fn wait_for(site: &Site, client: &str, own: &Issued) {
+    let flags = [
+        format!("--endpoints={client}"),
+        format!("--cacert={}", site.authority.certificate().display()),
+        format!("--cert={}", own.certificate.display()),
+        format!("--key={}", own.key.display()),
+    ];
+    let get = [&flags[0][..], &flags[1], &flags[2], &flags[3], "get", "key"];
+    until("the server", || ctl(&get).status.success());
+}
+
+#[test]
+fn versions_and_cipher_suites_are_restricted_at_both_ports() {
+    let site = Site::new();
+    // We don't have the second suite. etcd doesn't start without the third, which is not `AES`.
+    let suites = "--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_RSA_WITH_AES_128_CBC_SHA,\
+        TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+    for (flag, expected) in [
+        ("--tls-min-version=TLS1.3", [true, false, false]),
+        ("--tls-max-version=TLS1.2", [false, true, true]),
+        (suites, [true, false, true]),
+    ] {
+        site.on_both(&[flag], |client, peer| {
+            wait_for(&site, client, &site.own);
+            for url in [client, peer] {
+                let got_in = [TLS13, AES, CHACHA].map(|suite| site.gets_in(url, &site.own, suite));
+                assert_eq!(got_in, expected, "{flag} at {url}");
+            }
+        });
+    }
+    site.three_agree(&["--tls-max-version=TLS1.2"]);
+}
+
+#[test]
+fn a_server_without_any_cipher_suite_does_not_start() {
+    for (flags, says) in [
+        (
+            &["--cipher-suites=TLS_RSA_WITH_RC4_128_SHA"][..],
+            "names none that this server has",
+        ),
+        (
+            &["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"],
+            "no version of TLS is left",
+        ),
+        (&["--tls-min-version=TLS1.1"], "TLS1.2, TLS1.3"),
+    ] {
+        let mut server = Server::ours_with(flags);
+        until("its end", || matches!(server.child.try_wait(), Ok(Some(_))));
+        assert!(server.said().contains(says), "{}", server.said());
+    }
+}
+
+#[test]
+fn only_certificates_with_an_allowed_name_get_in() {
+    let mut site = Site::new();
+    let with_host = |name: &str, host: &str| {
+        let host = CertificateParams::new([host.to_owned()]).expect("it is a name");
+        let add = |it: &mut CertificateParams| it.subject_alt_names.extend(host.subject_alt_names);
+        site.authority.issue_with(name, add)
+    };
+    let (good, wild) = (
+        with_host("member", "a.example.com"),
+        with_host("wild", "*.example.com"),
+    );
+    let other = with_host("a.example.com", "b.example.com");
+    site.own = good.clone();
+    let hosts = "--client-cert-allowed-hostname=x.example.org,a.example.com";
+    for (flag, at_peer_port) in [
+        ("--peer-cert-allowed-cn=nobody,member", [true, false, false]),
+        (
+            "--peer-cert-allowed-hostname=a.example.com",
+            [true, true, false],
+        ),
+        (
+            "--peer-cert-allowed-hostname=*.example.com",
+            [false, true, false],
+        ),
+    ] {
+        site.on_both(&[hosts, flag], |client, peer| {
+            wait_for(&site, client, &good);
+            let get_in = |url| [&good, &wild, &other].map(|own| site.gets_in(url, own, AES));
+            assert_eq!(get_in(client), [true, true, false]);
+            assert_eq!(get_in(peer), at_peer_port, "{flag}");
+        });
+    }
+    site.three_agree(&["--peer-cert-allowed-cn=member"]);
+}
+
+#[test]
+fn a_certificate_of_an_authority_is_as_good_as_any_other() {
+    let mut site = Site::new();
+    let issue = |by: &Authority, name: &str, change: fn(&mut CertificateParams)| {
+        by.issue_with(name, |params| {
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            change(params);
+        })
+    };
+    let (ours, theirs) = (
+        &site.authority,
+        &Authority::new(&site.folder.0.join("theirs")),
+    );
+    let only_server = |it: &mut CertificateParams| {
+        it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    };
+    let cases = [
+        (issue(ours, "good", |_| {}), true),
+        (ours.own(), true),
+        (theirs.own(), false),
+        (issue(theirs, "foreign", |_| {}), false),
+        (
+            issue(ours, "old", |it| it.not_after = date_time_ymd(2020, 1, 1)),
+            false,
+        ),
+        (issue(ours, "server", only_server), false),
+    ];
+    site.on_both(&[], |client, peer| {
+        wait_for(&site, client, &site.own);
+        for (own, expected) in &cases {
+            let got_in = [client, peer].map(|url| site.gets_in(url, own, AES));
+            assert_eq!(got_in, [*expected; 2], "{own:?}");
+        }
+    });
+    // Members and our client accept it of a server, too.
+    site.own = cases[0].0.clone();
+    site.three_agree(&[]);
+}
