@@ -1,5 +1,7 @@
 //! The lines on a disk, without a group.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -197,6 +199,19 @@ fn the_files_of_another_version_are_refused() {
     });
     let opened = Files::open(Arc::new(disk.clone()), "lines".into());
     assert!(opened.is_err_and(|error| error.to_string().contains("another version")));
+}
+
+#[test]
+fn only_the_owner_may_read_the_files_in_a_directory_that_existed() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut machine = Machine::new(Files::open_real(dir.path().into()).unwrap());
+    push(&mut machine, 1, 10_000);
+    commit(&mut machine, 1);
+    for name in ["state", "0-1.parquet"] {
+        let file = fs::metadata(dir.path().join(name)).unwrap();
+        assert_eq!(file.permissions().mode() & 0o777, 0o600, "{name}");
+    }
 }
 
 #[test]
