@@ -11,7 +11,8 @@ use std::thread::{self, JoinHandle};
 use little_raft_core::message::Body;
 use little_raft_core::{Message, ReplicaId};
 
-use crate::inbound::{self, Inbound};
+use crate::acceptor;
+use crate::inbound::Inbound;
 use crate::link::{Frame, Link};
 use crate::shared::{Shared, lock};
 use crate::wake::Waker;
@@ -114,7 +115,7 @@ impl Listener {
             .name("little-raft-accept".into())
             .spawn({
                 let shared = Arc::clone(&shared);
-                move || inbound::run(&sockets, &shared)
+                move || acceptor::run(&sockets, &shared)
             })?;
         *lock(&shared.accepting) = Some(acceptor);
         Ok(tcp)

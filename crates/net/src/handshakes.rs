@@ -1,24 +1,25 @@
-//! The places of accepted connections whose dialers have not greeted yet.
+//! The places of accepted connections that have a thread, and whose dialers have not greeted yet.
 //!
-//! Each such connection has a thread, so the places are few. If all are taken, a connection gives up its place to the next one:
+//! The places are few. If all are taken, a connection gives up its place to the next one:
 //!
 //! - It is from the address that has the most places. So a flood from one machine closes only that machine's connections.
 //! - Its dialer is late. So a flood doesn't close an honest connection from the same machine, or one whose thread is just slow.
 //!
-//! If no connection has to give up its place, the next one waits in the system's queue, where it needs no thread and no file.
+//! If no connection has to give up its place, the next one waits without a thread (`arrivals.rs`).
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv6Addr, Shutdown, TcpStream};
+use std::net::{IpAddr, Shutdown, TcpStream};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use rustix::io::ioctl_fionread;
 
 use crate::Options;
+use crate::arrivals::{Arrival, counts};
 use crate::shared::lock;
 
-/// The time for a dialer's first bytes. They follow the connection at once, without a round trip.
+/// The time for the rest of a first message that TLS has cut into several records. It needs no round trip.
 const FIRST_BYTES: Duration = Duration::from_millis(2);
 
 /// The handshakes under way. Only the acceptor's thread has this list.
@@ -29,45 +30,40 @@ pub(crate) struct Handshakes {
 }
 
 impl Handshakes {
-    /// Adds the handshake on a connection from `address`.
-    pub(crate) fn begin(
-        &mut self,
-        stream: Arc<TcpStream>,
-        address: IpAddr,
-        options: &Options,
-    ) -> Arc<Handshake> {
+    /// Adds the handshake on this connection.
+    pub(crate) fn begin(&mut self, arrival: Arrival, options: &Options) -> Arc<Handshake> {
         let handshake = Arc::new(Handshake {
-            stream,
-            origin: origin(address),
+            origin: arrival.origin(),
+            stream: Arc::new(arrival.stream),
             round_trip: options.handshake_round_trip,
-            progress: Mutex::default(),
+            progress: Mutex::new(Progress {
+                unread: arrival.bytes.into(),
+                ..Progress::default()
+            }),
         });
         self.all.push(Arc::downgrade(&handshake));
         handshake
     }
 
-    /// Closes a connection if there are more than `places`, and one has to give up its place. Returns whether the next connection
-    /// may be accepted.
+    /// Closes a connection if all `places` are taken, and one has to give up its place. Returns whether there is a place for
+    /// the next connection.
     pub(crate) fn make_room(&mut self, places: usize) -> bool {
         let all = self.all.iter().filter_map(Weak::upgrade);
         let all: Vec<_> = all.filter(|it| !lock(&it.progress).has_ended).collect();
         self.all = all.iter().map(Arc::downgrade).collect();
         // A closed connection has its thread for a moment longer.
-        if all.len() > places.saturating_mul(2) {
+        if all.len() >= places.saturating_mul(2) {
             return false;
         }
         let open = all.iter().filter(|it| !lock(&it.progress).is_closed);
         let open: Vec<&Handshake> = open.map(Arc::as_ref).collect();
-        open.len() <= places || close_one(&open)
+        open.len() < places || close_one(&open)
     }
 }
 
 /// Closes the connection that has to give up its place. Returns whether there is one.
 fn close_one(open: &[&Handshake]) -> bool {
-    let mut counts = BTreeMap::<IpAddr, usize>::new();
-    for handshake in open {
-        *counts.entry(handshake.origin).or_default() += 1;
-    }
+    let counts = counts(open.iter().map(|it| it.origin));
     let most = counts.values().max();
     let mut crowded: Vec<_> = open
         .iter()
@@ -78,17 +74,9 @@ fn close_one(open: &[&Handshake]) -> bool {
     crowded.into_iter().any(|it| it.close_if_late())
 }
 
-/// Returns the address that stands for a dialer's machine. In IPv6, one machine can use all addresses of a /64 network.
-fn origin(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address @ IpAddr::V4(_) => address,
-    }
-}
-
 /// An accepted connection. It is read and written like a socket, and notes for how long its dialer is awaited.
 pub(crate) struct Handshake {
-    stream: Arc<TcpStream>,
+    pub stream: Arc<TcpStream>,
     origin: IpAddr,
     round_trip: Duration,
     progress: Mutex<Progress>,
@@ -96,6 +84,8 @@ pub(crate) struct Handshake {
 
 #[derive(Default)]
 struct Progress {
+    /// The bytes that the acceptor has read, and the connection's thread has not.
+    unread: VecDeque<u8>,
     /// Whether this side has sent anything. Only TLS does that before the greeting.
     is_answered: bool,
     /// The time from which the dialer is late. Bytes that come one by one don't move it.
@@ -146,6 +136,10 @@ impl Handshake {
 
 impl Read for &Handshake {
     fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+        let count = lock(&self.progress).unread.read(room)?;
+        if count > 0 {
+            return Ok(count);
+        }
         self.begin_to_read();
         let outcome = self.stream().read(room);
         lock(&self.progress).is_reading = false;

@@ -1,29 +1,20 @@
 //! The accepted connections: those in their handshake, and those of known peers.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::net::{IpAddr, Shutdown, TcpListener, TcpStream};
-use std::os::fd::AsFd;
+use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::thread;
-use std::time::Duration;
 
 use little_raft_core::ReplicaId;
 use little_raft_core::message::Class;
-use rustix::event::PollFlags;
 
-use crate::dial::set_socket_options;
-use crate::handshakes::Handshakes;
-use crate::shared::{Shared, lock};
-use crate::{Hello, reader};
+use crate::Hello;
+use crate::shared::lock;
 
 /// The most connections of one peer and class through which no message has come. One more closes the oldest. A peer makes a few
 /// beside each other while it gets no answer.
 const UNUSED_MAX: usize = 32;
-/// The wait before the acceptor tries again to make room for a handshake.
-const CROWDED_PAUSE: Duration = Duration::from_millis(1);
 
-/// The accepted connections, numbered in the order in which they came.
+/// The accepted connections, numbered in the order in which they got their threads.
 #[derive(Default)]
 pub(crate) struct Inbound {
     connections: Mutex<BTreeMap<u64, Connection>>,
@@ -42,7 +33,8 @@ struct Connection {
 }
 
 impl Inbound {
-    fn begin(&self, number: u64, stream: Arc<TcpStream>) {
+    /// Registers a connection that gets a thread.
+    pub(crate) fn begin(&self, number: u64, stream: Arc<TcpStream>) {
         let connection = Connection {
             stream,
             has_greeted: false,
@@ -127,68 +119,4 @@ impl Inbound {
 /// Closes a connection. Its reader thread notices the end and removes it from the list.
 fn close(connection: &Connection) {
     let _ = connection.stream.shutdown(Shutdown::Both);
-}
-
-/// Accepts connections until stopped.
-pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
-    let (mut number, mut handshakes) = (0, Handshakes::default());
-    let places = shared.options.max_handshakes.max(1);
-    while !shared.is_stopping() {
-        if !handshakes.make_room(places) {
-            let _ = shared.acceptor.wait([], Some(CROWDED_PAUSE));
-            continue;
-        }
-        let (mut came, mut pause) = (false, None);
-        for listener in listeners {
-            let accepted = listener.accept().and_then(|(stream, from)| {
-                number += 1;
-                accept(number, stream, from.ip(), &mut handshakes, shared)
-            });
-            match accepted {
-                Ok(()) => came = true,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // The process has probably no file descriptors left, and the listener stays ready. So this waits a moment
-                // before it tries again.
-                Err(_) => pause = Some(Duration::from_millis(50)),
-            }
-        }
-        if came {
-            continue;
-        }
-        let awaited = if pause.is_none() { listeners } else { &[] };
-        let awaited = awaited.iter().map(|it| (it.as_fd(), PollFlags::IN));
-        let _ = shared.acceptor.wait(awaited, pause);
-    }
-}
-
-fn accept(
-    number: u64,
-    stream: TcpStream,
-    from: IpAddr,
-    handshakes: &mut Handshakes,
-    shared: &Arc<Shared>,
-) -> io::Result<()> {
-    stream.set_nonblocking(false)?;
-    set_socket_options(&stream)?;
-    let stream = Arc::new(stream);
-    shared.inbound.begin(number, Arc::clone(&stream));
-    let handshake = handshakes.begin(stream, from, &shared.options);
-    let spawned = thread::Builder::new()
-        .name("little-raft-read".into())
-        .spawn({
-            let shared = Arc::clone(shared);
-            move || reader::run(number, &handshake, &shared)
-        });
-    match spawned {
-        Ok(thread) => {
-            let mut threads = lock(&shared.threads);
-            threads.retain(|thread| !thread.is_finished());
-            threads.push(thread);
-            Ok(())
-        }
-        Err(error) => {
-            shared.inbound.ended(number);
-            Err(error)
-        }
-    }
 }

@@ -18,13 +18,16 @@
 //! - **No bytes from outside** can cause a panic or an allocation beyond a limit (rule 11).
 //!
 //! Reading order: `endpoint.rs` is the API. A message leaves through `link.rs` and `writer.rs`, and arrives through
-//! `inbound.rs`, `handshakes.rs` and `reader.rs`. `dial.rs`, `race.rs`, `attempt.rs` and `hello.rs` make connections, and `addresses.rs` says
+//! `acceptor.rs` and `reader.rs`. `arrivals.rs`, `handshakes.rs` and `inbound.rs` keep the accepted connections.
+//! `dial.rs`, `race.rs`, `attempt.rs` and `hello.rs` make connections, and `addresses.rs` says
 //! where to. `peers.rs` decides who is a peer.
 //! `call.rs` and `ask.rs` are for those who are no peers. `tls.rs` encrypts. `FORMAT.md` describes the bytes.
 
 #![forbid(unsafe_code)]
 
+mod acceptor;
 mod addresses;
+mod arrivals;
 mod ask;
 mod attempt;
 mod call;

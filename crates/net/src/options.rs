@@ -26,8 +26,8 @@ pub struct Options {
     pub min_backoff: Duration,
     /// The maximum wait between dials.
     pub max_backoff: Duration,
-    /// The maximum number of incoming connections in their handshake. One more closes one whose dialer is late, from the address
-    /// that has the most. If there is none, further connections wait.
+    /// The maximum number of incoming handshakes that have a thread. One more closes one whose dialer is late, from the address
+    /// that has the most. If there is none, up to 128 connections wait without a thread.
     pub max_handshakes: usize,
     /// The time after which a dialer is late with its reply in the TLS handshake. It counts only while there are too many handshakes.
     pub handshake_round_trip: Duration,

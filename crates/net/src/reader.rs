@@ -22,9 +22,8 @@ use crate::{Newcomer, Reason, Refusal, Side};
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads until the connection ends, this side closes it, or the peer breaks the protocol.
-pub(crate) fn run(number: u64, socket: &Handshake, shared: &Arc<Shared>) {
+pub(crate) fn run(number: u64, socket: &Handshake, shared: &Arc<Shared>, deadline: Instant) {
     let _end = EndOnDrop { number, shared };
-    let deadline = Instant::now() + shared.options.handshake_timeout;
     let Some(tls) = &shared.tls else {
         return talk(number, socket, socket, shared, deadline);
     };

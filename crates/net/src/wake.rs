@@ -40,6 +40,16 @@ impl Waker {
         sockets: impl IntoIterator<Item = (BorrowedFd<'a>, PollFlags)>,
         timeout: Option<Duration>,
     ) -> io::Result<PollFlags> {
+        let ready = self.wait_each(sockets, timeout)?.into_iter();
+        Ok(ready.fold(PollFlags::empty(), |all, ready| all | ready))
+    }
+
+    /// Does the same, and returns the flags of each socket.
+    pub(crate) fn wait_each<'a>(
+        &self,
+        sockets: impl IntoIterator<Item = (BorrowedFd<'a>, PollFlags)>,
+        timeout: Option<Duration>,
+    ) -> io::Result<Vec<PollFlags>> {
         let timeout = timeout.map(|left| Timespec {
             tv_sec: left.as_secs().min(1 << 30) as i64,
             tv_nsec: left.subsec_nanos().into(),
@@ -55,7 +65,6 @@ impl Waker {
             Ok(_) | Err(Errno::INTR) => {}
             Err(errno) => return Err(errno.into()),
         }
-        let ready = fds[1..].iter().map(PollFd::revents);
-        Ok(ready.fold(PollFlags::empty(), |all, ready| all | ready))
+        Ok(fds[1..].iter().map(PollFd::revents).collect())
     }
 }

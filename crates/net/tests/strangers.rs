@@ -199,8 +199,8 @@ fn dripping_bytes_time_out() {
 
 #[test]
 fn many_silent_connections_do_not_keep_a_peer_out() {
+    let _turn = take_turn();
     let two = listen_with(Options {
-        max_handshakes: 4,
         // This time limit must not end the connections here.
         handshake_timeout: Duration::from_secs(60),
         ..Options::default()
@@ -208,12 +208,12 @@ fn many_silent_connections_do_not_keep_a_peer_out() {
     let three = listen();
     let (second, third) = (address(&two), address(&three));
     let two = start(two, hello(2), peers([(3, &third)]));
-    let silent: Vec<_> = (0..30)
+    let silent: Vec<_> = (0..200)
         .map(|_| TcpStream::connect(&second).unwrap())
         .collect();
     let host = (two, start(three, hello(3), peers([(2, &second)])));
     still_works(&host);
-    wait_until_closed(&silent, 26);
+    wait_until_closed(&silent, 200 - 128);
 }
 
 /// Fails if connections from one machine close the handshake of another. Only Linux has all of 127.0.0.0/8 on loopback.
@@ -222,6 +222,7 @@ fn many_silent_connections_do_not_keep_a_peer_out() {
 fn a_flood_from_another_address_closes_no_slow_handshake() {
     use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
 
+    let _turn = take_turn();
     let two = start(
         listen_with(patient()),
         hello(2),

@@ -203,6 +203,7 @@ impl Relayed {
 /// Fails if connections that come during an honest handshake's round trip close it.
 #[test]
 fn a_flood_from_the_same_address_closes_no_handshake_that_goes_on() {
+    let _turn = take_turn();
     let folder = Folder::new("flood");
     let authority = Authority::new(&folder.0);
     let certificates = tls(&authority.issue("one"), &authority);
@@ -214,13 +215,15 @@ fn a_flood_from_the_same_address_closes_no_handshake_that_goes_on() {
     far.write_all(&honest.client_hello).unwrap();
     far.peek(&mut [0]).unwrap();
     let beginnings = [&[], &honest.client_hello[..40], b"GET / HTTP/1.1"];
-    let _flood = flood(&one.address, &beginnings);
+    drop(flood(&one.address, &beginnings));
+    let _flood = flood(&one.address, &[&honest.client_hello]);
     assert!(honest.finish(&far));
 }
 
 /// Fails if dialers that begin like honest ones keep their places.
 #[test]
 fn a_flood_of_begun_handshakes_keeps_no_peer_out_and_closes_no_link() {
+    let _turn = take_turn();
     let folder = Folder::new("begun");
     let authority = Authority::new(&folder.0);
     let certificates = tls(&authority.issue("one"), &authority);

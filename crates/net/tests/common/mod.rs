@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::net::TcpStream;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -244,6 +244,12 @@ pub fn patient() -> Options {
     }
 }
 
+/// Waits for the other tests that make many connections. Together they would need more than the usual 1,024 files.
+pub fn take_turn() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Makes 300 connections, each of which sends one of `beginnings`, and then nothing. Returns when the endpoint has closed all that
 /// it has no place for.
 pub fn flood(address: &str, beginnings: &[&[u8]]) -> Vec<TcpStream> {
@@ -254,7 +260,7 @@ pub fn flood(address: &str, beginnings: &[&[u8]]) -> Vec<TcpStream> {
         stream
     };
     let all: Vec<_> = beginnings.iter().cycle().take(300).map(connect).collect();
-    wait_until_closed(&all, all.len() - Options::default().max_handshakes);
+    wait_until_closed(&all, all.len() - 128 - Options::default().max_handshakes);
     all
 }
 
