@@ -211,11 +211,18 @@ fn a_flood_from_the_same_address_closes_no_handshake_that_goes_on() {
     let one = start(listener, hello(1), peers([]));
     let honest = Relayed::dial(certificates);
     // The endpoint must have answered before the flood begins.
-    let mut far = TcpStream::connect(&one.address).unwrap();
-    far.write_all(&honest.client_hello).unwrap();
-    far.peek(&mut [0]).unwrap();
+    let answered = || {
+        let mut stream = TcpStream::connect(&one.address).unwrap();
+        stream.write_all(&honest.client_hello).unwrap();
+        stream.peek(&mut [0]).unwrap();
+        stream
+    };
+    let far = answered();
     let beginnings = [&[], &honest.client_hello[..40], b"GET / HTTP/1.1"];
     drop(flood(&one.address, &beginnings));
+    // All other places are taken, and more dialers want one.
+    let places = 1..Options::default().max_handshakes;
+    let _others: Vec<_> = places.map(|_| answered()).collect();
     let _flood = flood(&one.address, &[&honest.client_hello]);
     assert!(honest.finish(&far));
 }
