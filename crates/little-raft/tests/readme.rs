@@ -225,7 +225,7 @@ fn modules_import_only_what_is_below_them() {
     ];
     let server = [
         "serve", "skip", "recover", "play", "api", "watch", "backup", "engine", "views", "metrics",
-        "happened", "port", "config", "status", "store", "data_dir", "command",
+        "happened", "port", "work", "config", "status", "store", "data_dir", "command",
     ];
     for (room, order) in [("little-raft", &library[..]), ("server", &server)] {
         let source = root().join("crates").join(room).join("src");

@@ -25,6 +25,7 @@ use crate::store::{
     Answer, LeaseAnswer, LeaseQuestion, LeaseTime, Refusal, Store, encode, encode_for, txn_cost,
 };
 use crate::views::Views;
+use crate::work::offload;
 
 /// Time that a vital command waits for the log to grow. The leader's store checks its disk every
 /// second, and gives the log some of the reserve.
@@ -42,12 +43,13 @@ const ASK_INTERVAL: Duration = Duration::from_millis(50);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The replica, as the API uses it.
+#[derive(Clone)]
 pub struct Engine {
     replica: Replica<Store>,
     request_bytes_max: usize,
     metrics: Arc<Metrics>,
     views: Arc<Views>,
-    has_caught_up: AtomicBool,
+    has_caught_up: Arc<AtomicBool>,
 }
 
 impl Engine {
@@ -63,7 +65,7 @@ impl Engine {
             request_bytes_max,
             metrics,
             views,
-            has_caught_up: AtomicBool::new(false),
+            has_caught_up: Arc::default(),
         }
     }
 
@@ -113,7 +115,7 @@ impl Engine {
         self.views.answered(begun.elapsed());
         let applied = applied.map_err(refused)?;
         match applied.is_long() {
-            true => aside(|| applied.answer()).await,
+            true => offload(|| applied.answer()).await,
             false => applied.answer().map_err(refused),
         }
     }
@@ -295,17 +297,6 @@ fn is_vital(command: &Kind) -> bool {
         Kind::Txn(request) => txn_cost(request) == 0,
         _ => false,
     }
-}
-
-/// Runs a read that may take long on a thread of its own, so that it holds up no other requests.
-///
-/// # Errors
-/// Those of the read, in etcd's words.
-pub async fn aside<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
-) -> Result<T, Status> {
-    let read = tokio::task::spawn_blocking(read).await;
-    read.map_err(|_| stopped())?.map_err(refused)
 }
 
 /// Waits until the replica of this new watch has stopped, and returns the reason.

@@ -20,3 +20,4 @@ mod status;
 pub mod store;
 mod views;
 mod watch;
+mod work;

@@ -21,8 +21,7 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tonic::service::Routes;
-use tonic::transport::Server;
+use tokio_util::sync::CancellationToken;
 
 use crate::api::door::Routers;
 use crate::api::witness::Witness;
@@ -34,8 +33,9 @@ use crate::config::{
 use crate::data_dir::{self, DirError, log_dir, store_file};
 use crate::engine::{self, Engine};
 use crate::metrics::Metrics;
-use crate::port::connections::{self, CALLS_MAX, Clients, UNREAD_MAX};
-use crate::port::listener::{KEEPALIVE, Listener, listen};
+use crate::port::connections::{self, Clients};
+use crate::port::http;
+use crate::port::listener::{Listener, listen};
 use crate::port::tls::{Handshakes, TlsError};
 use crate::skip;
 use crate::store::{Store, StoreError};
@@ -250,7 +250,7 @@ async fn run(config: Config) -> Result<(), ServeError> {
         );
     }
     let stopping = stop_signal()?;
-    let places = connections::places();
+    let places = connections::places(config.message_bytes_max());
     // The ports are opened first: a port in use is the most common mistake, and should leave no directory behind.
     let mut ports = Vec::new();
     for port in &config.client_ports {
@@ -434,11 +434,12 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
         known: known(config),
         quota_bytes: config.quota_bytes,
         refused_bytes: AtomicU64::new(0),
-        request_bytes_max: config.request_bytes_max,
+        message_bytes_max: config.message_bytes_max(),
         txn_ops_max: config.txn_ops_max,
         access: config.access.clone(),
         certificates_name_users: config.certificates_name_users,
         tokens,
+        work: Arc::default(),
         bcrypt_cost: config.bcrypt_cost,
         backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
     })
@@ -530,25 +531,16 @@ async fn serve_all(
     ports: Vec<Port>,
     mut stopping: watch::Receiver<bool>,
 ) -> Option<StopReason> {
-    let (stop_servers, _) = watch::channel(false);
+    let stop_servers = CancellationToken::new();
     let mut servers = JoinSet::new();
-    let calls_max = CALLS_MAX.min(config.access.calls_max.unwrap_or(CALLS_MAX));
     for (clients, content) in ports {
-        let routes = Routes::from(routers.at(content, config));
-        let mut stop = stop_servers.subscribe();
-        let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
-        servers.spawn(
-            Server::builder()
-                .accept_http1(true)
-                .http2_keepalive_interval(Some(KEEPALIVE))
-                .max_concurrent_streams(calls_max)
-                // The deadlines of all calls may pass at once. Without a limit, a client could open and cancel calls
-                // faster than they are dropped here.
-                .http2_max_pending_accept_reset_streams(Some(CALLS_MAX as usize))
-                .initial_connection_window_size(UNREAD_MAX)
-                .add_routes(routes)
-                .serve_with_incoming_shutdown(clients, stopped),
-        );
+        let router = routers.at(content, config);
+        servers.spawn(http::serve(
+            clients,
+            router,
+            config.access.calls_max,
+            stop_servers.clone(),
+        ));
     }
     notify(NotifyState::Ready);
     let failure = tokio::select! {
@@ -557,7 +549,7 @@ async fn serve_all(
     };
     tracing::info!("stopping");
     notify(NotifyState::Stopping);
-    stop_servers.send_replace(true);
+    stop_servers.cancel();
     let finished = async { while servers.join_next().await.is_some() {} };
     if tokio::time::timeout(STOP_TIMEOUT, finished).await.is_err() {
         tracing::warn!("some requests were cut off");

@@ -71,6 +71,12 @@ fn change_refused(error: ChangeError) -> Status {
     }
 }
 
+/// Returns the status for a message of `bytes` bytes, which is above the limit. The words are those of Go's gRPC.
+pub fn message_too_large(bytes: usize, bytes_max: usize) -> Status {
+    let text = format!("grpc: received message larger than max ({bytes} vs. {bytes_max})");
+    Status::resource_exhausted(text)
+}
+
 macro_rules! statuses {
     ($($(#[$doc:meta])* $name:ident: $code:ident $text:literal;)*) => {
         $($(#[$doc])*

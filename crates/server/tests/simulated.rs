@@ -137,7 +137,9 @@ impl StateMachine for Simulated {
             Some(Kind::LeaseGrant(granted)) => drop(self.granted.insert(granted.id, time)),
             Some(Kind::LeaseRevoke(revoked)) => drop(self.granted.remove(&revoked.id)),
             // Otherwise it was about an earlier lease with this id.
-            Some(Kind::ExpireLease(ended)) if self.store.reader().lease(ended.id).is_none() => {
+            Some(Kind::ExpireLease(ended))
+                if self.store.reader().lease(ended.id, false).is_none() =>
+            {
                 let lived = self.granted.remove(&ended.id);
                 let lived = lived.map(|granted| Duration::from_nanos(time.saturating_sub(granted)));
                 assert!(

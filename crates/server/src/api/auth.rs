@@ -22,22 +22,10 @@ use super::Api;
 use super::callers::caller;
 use crate::command::command::Kind;
 use crate::command::{Auth as Users, EnableAuth};
-use crate::status::{refused, stopped};
+use crate::port::connections::Connection;
+use crate::status::refused;
 use crate::store::{AuthRefusal, ROOT};
-
-/// Returns whether this is the user's password.
-///
-/// # Errors
-/// If the server stops.
-pub async fn is_password(auth: &Users, name: &str, password: String) -> Result<bool, Status> {
-    let hash = auth.user(name).map(|it| it.password_hash.clone());
-    // The same time passes for a name that doesn't exist.
-    let hash = hash.filter(|it| !it.is_empty());
-    let (exists, hash) = (hash.is_some(), hash.unwrap_or_else(|| NOBODYS_HASH.into()));
-    let is_right = move || bcrypt::verify(password, &hash).unwrap_or(false);
-    let is_right = tokio::task::spawn_blocking(is_right).await;
-    Ok(is_right.map_err(|_| stopped())? && exists)
-}
+use crate::work::Origin;
 
 #[tonic::async_trait]
 impl Auth for Api {
@@ -68,12 +56,13 @@ impl Auth for Api {
         &self,
         request: Request<AuthenticateRequest>,
     ) -> Result<Response<AuthenticateResponse>, Status> {
+        let connection = Connection::of(request.extensions()).clone();
         let (header, AuthenticateRequest { name, password }) = self.look(request).await?;
         let auth = self.reader.auth();
         if !auth.enabled {
             return Err(refused(AuthRefusal::NotEnabled.into()));
         }
-        match is_password(&auth, &name, password).await? {
+        match self.log_in(&connection, &auth, &name, password).await? {
             true => Ok(Response::new(AuthenticateResponse {
                 header,
                 token: self.token(&auth, &name).await?,
@@ -86,11 +75,12 @@ impl Auth for Api {
         &self,
         mut request: Request<AuthUserAddRequest>,
     ) -> Result<Response<AuthUserAddResponse>, Status> {
+        let origin = Connection::of(request.extensions()).origin;
         let added = request.get_mut();
         let password = std::mem::take(&mut added.password);
         added.hashed_password = match added.options {
             Some(options) if options.no_password => String::new(),
-            _ => self.hashed(password).await?,
+            _ => self.hashed(origin, password).await?,
         };
         let header = self.manage(request, Kind::AddUser).await?;
         Ok(Response::new(AuthUserAddResponse { header }))
@@ -100,9 +90,10 @@ impl Auth for Api {
         &self,
         mut request: Request<AuthUserChangePasswordRequest>,
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
+        let origin = Connection::of(request.extensions()).origin;
         let changed = request.get_mut();
         let password = std::mem::take(&mut changed.password);
-        changed.hashed_password = self.hashed(password).await?;
+        changed.hashed_password = self.hashed(origin, password).await?;
         let header = self.manage(request, Kind::ChangePassword).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
     }
@@ -232,6 +223,29 @@ impl Auth for Api {
 const NOBODYS_HASH: &str = "$2b$10$CCCCCCCCCCCCCCCCCCCCC.mCQOkz4YgPIL04W6k.EvFi2dHVhh5US";
 
 impl Api {
+    /// Returns whether this is the user's password. If so, the connection is no longer anonymous.
+    ///
+    /// # Errors
+    /// If the server stops.
+    pub(crate) async fn log_in(
+        &self,
+        connection: &Connection,
+        auth: &Users,
+        name: &str,
+        password: String,
+    ) -> Result<bool, Status> {
+        let hash = auth.user(name).map(|it| it.password_hash.clone());
+        // The same time passes for a name that doesn't exist.
+        let hash = hash.filter(|it| !it.is_empty());
+        let (exists, hash) = (hash.is_some(), hash.unwrap_or_else(|| NOBODYS_HASH.into()));
+        let verify = move || bcrypt::verify(password, &hash).unwrap_or(false);
+        let is_user = self.work.passwords.run(connection.origin, verify).await? && exists;
+        if is_user {
+            connection.login.succeed();
+        }
+        Ok(is_user)
+    }
+
     /// Carries out a command about users, roles or rights.
     async fn manage<T>(
         &self,
@@ -252,10 +266,10 @@ impl Api {
     }
 
     /// Returns the hash of a password. The log and the store never have the password itself.
-    async fn hashed(&self, password: String) -> Result<String, Status> {
+    async fn hashed(&self, origin: Origin, password: String) -> Result<String, Status> {
         let cost = self.bcrypt_cost;
-        let hashed = tokio::task::spawn_blocking(move || bcrypt::hash(password, cost)).await;
-        let hashed = hashed.map_err(|_| stopped())?;
+        let hash = move || bcrypt::hash(password, cost);
+        let hashed = self.work.passwords.run(origin, hash).await?;
         hashed.map_err(|error| Status::internal(error.to_string()))
     }
 }

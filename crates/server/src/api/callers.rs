@@ -106,6 +106,20 @@ impl Api {
         Ok(caller)
     }
 
+    /// Ends the anonymity of a connection if this request proves a user, or if the cluster has no users.
+    pub(super) fn note_login(&self, request: &Parts) {
+        let login = &Connection::of(&request.extensions).login;
+        if !login.is_anonymous() {
+            return;
+        }
+        let auth = self.reader.auth();
+        let credentials = Credentials::of(&request.headers, &request.extensions);
+        let caller = self.caller(&auth, &credentials).unwrap_or_default();
+        if !auth.enabled || auth.user(&caller.user).is_some() {
+            login.succeed();
+        }
+    }
+
     fn caller(&self, auth: &Auth, credentials: &Credentials) -> Result<Caller, Status> {
         let token = credentials.token.as_ref();
         let token = token.map(|it| it.to_str().unwrap_or_default());

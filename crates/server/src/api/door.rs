@@ -10,12 +10,13 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderValue, Method, StatusCode, Version, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use tonic::codegen::Service;
 
 use crate::config::{Access, Config, Content};
 use crate::port::connections::Connection;
+use crate::port::http::is_grpc;
 
 /// All answers of a server. A port has some of them.
 pub struct Routers {
@@ -145,14 +146,6 @@ impl Door {
         let names = HeaderValue::from_static("accept, content-type, authorization");
         headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names);
     }
-}
-
-/// Returns whether a request is a call of gRPC. gRPC-Web is another protocol.
-fn is_grpc(request: &Request) -> bool {
-    let content_type = request.headers().get(header::CONTENT_TYPE);
-    let variant = content_type.and_then(|it| it.as_bytes().strip_prefix(b"application/grpc"));
-    (request.version(), request.method()) == (Version::HTTP_2, &Method::POST)
-        && matches!(variant, Some([] | [b'+' | b';', ..]))
 }
 
 /// Returns the host and port by which the client has asked. HTTP/2 has them in the URI.

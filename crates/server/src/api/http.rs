@@ -4,36 +4,39 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use little_raft_api::ETCD_VERSION;
 use serde_json::json;
-use tonic::Code;
+use tonic::Status;
 
 use super::door::Routers;
 use super::measure::Calls;
 use super::witness::Witness;
-use super::{Api, gateway, health, vars};
+use super::{Api, gateway, health, large_txn, vars};
+use crate::metrics::Metrics;
+use crate::port::connections::Connection;
 use crate::port::unread;
+use crate::work::Queue;
 
-/// The largest message that a witness reads before it refuses it.
-const REFUSED_BYTES_MAX: usize = 2 << 20;
-
-/// Adds the pages, an answer for unknown paths, and a correction of errors for all answers.
-pub fn add(router: Router, api: Arc<Api>, message_bytes_max: usize) -> Routers {
+/// Adds the pages, the JSON gateway, and an answer for unknown paths.
+pub fn add(router: Router, api: Arc<Api>) -> Routers {
     let pages = watched_pages(Arc::clone(&api));
     let calls = Calls::new(&api.metrics.calls);
     let services = router.fallback(missing);
-    let way = Way { api, calls };
+    let way = Way {
+        api: Arc::clone(&api),
+        calls,
+    };
     // The gateway makes other answers of these. Those are held.
     let passed = services
         .clone()
         .layer(from_fn_with_state(way.clone(), pass));
     Routers {
         grpc: services.layer(from_fn_with_state(way, pass_and_hold)),
-        gateway: gateway::routes(passed, message_bytes_max).layer(from_fn(hold)),
+        gateway: gateway::routes(passed, Some(api)).layer(from_fn(hold)),
         pages: pages.layer(from_fn(hold)).fallback(no_page),
         group: Router::new(),
     }
@@ -55,7 +58,12 @@ async fn pass(State(way): State<Way>, request: Request, next: Next) -> Response 
             Ok(caller) => head.extensions.insert(caller),
             Err(status) => return status.into_http(),
         };
-        remap_oversized(next.run(Request::from_parts(head, body)).await)
+        let request = Request::from_parts(head, body);
+        if request.uri().path() != large_txn::PATH {
+            return next.run(request).await;
+        }
+        let answer = api.pass_txn(request, next).await;
+        answer.unwrap_or_else(Status::into_http)
     };
     calls.measure(request, answer).await
 }
@@ -66,22 +74,33 @@ async fn pass_and_hold(way: State<Way>, request: Request, next: Next) -> Respons
 
 /// Returns the pages for those who watch over this server.
 fn watched_pages(api: Arc<Api>) -> Router {
-    let metrics = |State(api): State<Arc<Api>>| async move {
-        let page = api.metrics.page(&api.engine.status());
-        metrics_page(page)
-    };
+    let metrics = metrics_page(|api: &Api| (&api.metrics, api.engine.status()));
     let vars = |State(api): State<Arc<Api>>| async move {
         json_page(StatusCode::OK, &vars::vars(&api.engine.status()))
     };
     health::pages()
         .route("/version", get(version))
-        .route("/metrics", get(metrics))
+        .route("/metrics", metrics)
         .route("/debug/vars", get(vars))
         .with_state(api)
 }
 
-fn metrics_page(page: String) -> Response {
-    ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], page).into_response()
+/// Returns the page of metrics. It takes a millisecond to write, and everybody may ask for it. So requests wait for one thread.
+fn metrics_page<S: Send + Sync + 'static>(
+    source: fn(&S) -> (&Metrics, little_raft::Status),
+) -> MethodRouter<Arc<S>> {
+    let queue = Arc::new(Queue::new(1));
+    get(async move |State(state): State<Arc<S>>, request: Request| {
+        let origin = Connection::of(request.extensions()).origin;
+        let write = move || {
+            let (metrics, status) = source(&state);
+            metrics.page(&status)
+        };
+        match queue.run(origin, write).await {
+            Ok(page) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], page).into_response(),
+            Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        }
+    })
 }
 
 async fn hold(request: Request, next: Next) -> Response {
@@ -92,21 +111,18 @@ async fn hold(request: Request, next: Next) -> Response {
 pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Routers {
     let asked = Arc::clone(&witness);
     let grpc = router.fallback(|| async move { asked.no_data().into_http::<axum::body::Body>() });
-    let metrics = |State(witness): State<Arc<Witness>>| async move {
-        let page = witness.metrics.page(&witness.status());
-        metrics_page(page)
-    };
+    let metrics = metrics_page(|witness: &Witness| (&witness.metrics, witness.status()));
     let vars = |State(witness): State<Arc<Witness>>| async move {
         json_page(StatusCode::OK, &vars::vars(&witness.status()))
     };
     let pages = health::witness_pages()
         .route("/version", get(version))
-        .route("/metrics", get(metrics))
+        .route("/metrics", metrics)
         .route("/debug/vars", get(vars))
         .fallback(no_page)
         .with_state(witness);
     Routers {
-        gateway: gateway::routes(grpc.clone(), REFUSED_BYTES_MAX),
+        gateway: gateway::routes(grpc.clone(), None),
         grpc,
         pages,
         group: Router::new(),
@@ -135,42 +151,11 @@ pub(super) fn json_page(code: StatusCode, page: &serde_json::Value) -> Response 
 async fn missing(request: Request) -> Response {
     let method = request.uri().path().trim_start_matches('/');
     let text = format!("{} is not built yet", method.replace('/', "."));
-    tonic::Status::unimplemented(text).into_http::<axum::body::Body>()
+    Status::unimplemented(text).into_http::<axum::body::Body>()
 }
 
 async fn no_page(request: Request) -> Response {
     let path = request.uri().path();
     let text = format!("no page {path} here: try /health, /metrics or /version, or speak gRPC\n");
     (StatusCode::NOT_FOUND, text).into_response()
-}
-
-/// Corrects the error for a message that is too large. tonic answers OUT_OF_RANGE, which clients take for a compacted
-/// revision. etcd answers RESOURCE_EXHAUSTED.
-fn remap_oversized(mut response: Response) -> Response {
-    let headers = response.headers_mut();
-    if headers.get("grpc-status").is_none_or(|code| code != "11") {
-        return response;
-    }
-    let text = headers
-        .get("grpc-message")
-        .and_then(|text| text.to_str().ok())
-        .unwrap_or_default();
-    if !text.contains("decoded%20message%20length%20too%20large") {
-        return response;
-    }
-    let text = text.replace("%20", " ");
-    let mut numbers = text
-        .split(|c: char| !c.is_ascii_digit())
-        .filter(|part| !part.is_empty());
-    let (found, limit) = (numbers.next().unwrap_or("?"), numbers.next().unwrap_or("?"));
-    let text =
-        format!("grpc:%20received%20message%20larger%20than%20max%20({found}%20vs.%20{limit})");
-    if let Ok(text) = HeaderValue::try_from(text) {
-        headers.insert("grpc-message", text);
-    }
-    headers.insert(
-        "grpc-status",
-        HeaderValue::from(Code::ResourceExhausted as i32),
-    );
-    response
 }

@@ -14,11 +14,12 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::callers::caller;
+use super::kv::connection;
 use super::{Api, asks_for_leader, random};
 use crate::command::Caller;
 use crate::command::command::Kind;
 use crate::status::refused;
-use crate::store::{Answer, LeaseTime};
+use crate::store::{Answer, LeaseTime, Reader};
 
 /// The most leases for which the leader is asked at once.
 const RENEWED_MAX: usize = 1000;
@@ -87,7 +88,7 @@ impl Lease for Leases {
         let header = Some(self.0.header(self.0.reader.revision()));
         let times = self.0.engine.lease_times(vec![id], false).await?;
         let (Some((lease, its_keys)), Some(time @ LeaseTime { granted: 1.., .. })) =
-            (self.0.reader.lease(id), times.first())
+            (self.0.reader.lease(id, keys), times.first())
         else {
             return Ok(Response::new(LeaseTimeToLiveResponse {
                 header,
@@ -101,7 +102,7 @@ impl Lease for Leases {
             id,
             ttl: time.left,
             granted_ttl: lease.ttl,
-            keys: if keys { its_keys } else { Vec::new() },
+            keys: its_keys,
         }))
     }
 
@@ -109,13 +110,20 @@ impl Lease for Leases {
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let caller = caller(&request);
+        let (connection, caller) = (connection(&request), caller(&request));
         self.0.admit(request)?;
         self.0.engine.barrier().await?;
-        let permitted = self.0.reader.permit_all_leases(&caller);
-        permitted.map_err(refused)?;
-        let ids = self.0.reader.leases().into_iter();
-        Ok(Response::new(LeaseLeasesResponse {
+        let list = move |reader: &Reader| {
+            reader.permit_all_leases(&caller)?;
+            Ok(reader.leases())
+        };
+        let is_long = self.0.reader.has_many_leases();
+        let listed = self
+            .0
+            .read(&connection, is_long, Reader::weigh_leases, list);
+        let (taken, ids) = listed.await?;
+        let ids = ids.into_iter();
+        Ok(taken.until_read(LeaseLeasesResponse {
             header: Some(self.0.header(self.0.reader.revision())),
             leases: ids.map(|id| LeaseStatus { id }).collect(),
         }))

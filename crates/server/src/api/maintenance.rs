@@ -20,10 +20,10 @@ use tonic::{Request, Response, Status};
 
 use super::callers::caller;
 use super::{Api, backup};
-use crate::engine::aside;
 use crate::metrics::is_learner;
 use crate::status;
 use crate::store::{Reader, Refusal};
+use crate::work::offload;
 
 #[tonic::async_trait]
 impl Maintenance for Api {
@@ -182,7 +182,7 @@ impl Api {
         let place = Arc::clone(&self.backups).acquire_owned().await;
         let place = place.expect("nobody closes it");
         let reader = self.reader.clone();
-        aside(move || {
+        offload(move || {
             let checksum = sum(&reader);
             drop(place);
             checksum

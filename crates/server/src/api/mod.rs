@@ -11,6 +11,7 @@ mod gateway;
 mod health;
 mod http;
 mod kv;
+mod large_txn;
 mod lease;
 mod lock;
 mod maintenance;
@@ -53,7 +54,6 @@ use little_raft_api::lock::lock_server::LockServer;
 use tokio::sync::Semaphore;
 use tonic::{Request, Status};
 
-pub use auth::is_password;
 pub use backup::BACKUPS_MAX;
 pub use endings::Endings;
 pub use tokens::{Jwt, JwtError, Simple, Tokens};
@@ -66,9 +66,7 @@ use crate::status;
 use crate::store::Reader;
 use crate::views::Views;
 use crate::watch::Hub;
-
-/// The bytes that etcd's transport allows above its request limit.
-const TRANSPORT_SLACK_BYTES: usize = 512 << 10;
+use crate::work::Work;
 
 const AUTH_METHODS: [&str; 17] = [
     "AuthEnable",
@@ -114,8 +112,8 @@ pub struct Api {
     pub quota_bytes: u64,
     /// The size of the last write if it didn't fit, otherwise 0.
     pub refused_bytes: AtomicU64,
-    /// The largest request in bytes.
-    pub request_bytes_max: usize,
+    /// The largest message in bytes.
+    pub message_bytes_max: usize,
     /// The most operations in a transaction.
     pub txn_ops_max: usize,
     /// The restrictions that the operator has set.
@@ -126,6 +124,8 @@ pub struct Api {
     pub tokens: Tokens,
     /// The cost of hashing a password; each step doubles it.
     pub bcrypt_cost: u32,
+    /// The queues for work that takes long.
+    pub work: Arc<Work>,
     /// The places for backups under way.
     pub backups: Arc<Semaphore>,
 }
@@ -133,8 +133,9 @@ pub struct Api {
 impl Api {
     /// Returns the routers for all services and pages.
     pub fn routers(self: Arc<Self>) -> door::Routers {
-        let message_bytes_max = self.request_bytes_max + TRANSPORT_SLACK_BYTES;
-        let kv = KvServer::from_arc(Arc::clone(&self)).max_decoding_message_size(message_bytes_max);
+        // The port and the gateway refuse larger messages.
+        let kv =
+            KvServer::from_arc(Arc::clone(&self)).max_decoding_message_size(self.message_bytes_max);
         let cluster = ClusterServer::from_arc(Arc::clone(&self));
         let maintenance = MaintenanceServer::from_arc(Arc::clone(&self));
         let timing = TimingServer::from_arc(Arc::clone(&self));
@@ -146,10 +147,7 @@ impl Api {
         }
         let witnesses = WitnessesServer::from_arc(Arc::clone(&self));
         router = router.route_service("/little_raft_group.Witnesses/Add", witnesses);
-        let views = ViewsServer::new(views::Watched {
-            views: Arc::clone(&self.views),
-            reader: Some(self.reader.clone()),
-        });
+        let views = ViewsServer::new(views::Watched::new(&self.views, Some(self.reader.clone())));
         router = router.route_service("/little_raft_group.Views/Watch", views);
         for method in ["Add", "Remove", "Update", "List", "Promote"] {
             let path = format!("/etcdserverpb.Cluster/Member{method}");
@@ -204,7 +202,7 @@ impl Api {
             let path = format!("/v3electionpb.Election/{method}");
             router = router.route_service(&path, election.clone());
         }
-        http::add(router, self, message_bytes_max)
+        http::add(router, self)
     }
 
     fn header(&self, revision: i64) -> ResponseHeader {

@@ -12,9 +12,11 @@ impl Api {
     /// # Errors
     /// If there is no leader, or the caller has no right to the method.
     pub(super) async fn let_pass(&self, request: &Parts) -> Result<Caller, Status> {
+        self.note_login(request);
         if !is_about_replica(request.uri.path()) {
             self.check_leader(&request.headers)?;
             self.engine.catch_up().await?;
+            self.note_login(request);
         }
         self.identify(request)
     }

@@ -21,9 +21,9 @@ use tonic::Status;
 use super::Api;
 use crate::command::Caller;
 use crate::command::command::Kind;
-use crate::engine::aside;
 use crate::store::{Answer, Wanted};
 use crate::watch::Follow;
+use crate::work::Origin;
 
 /// The time to live in seconds of a lease for a client that has none.
 const LEASE_TTL: i64 = 60;
@@ -190,7 +190,9 @@ impl Api {
         request: RangeRequest,
     ) -> Result<(Option<KeyValue>, i64), Status> {
         let reader = self.reader.clone();
-        let (page, revision) = aside(move || reader.range(&request)).await?;
+        let is_long = reader.is_long_range(&request);
+        let read = move || reader.range(&request);
+        let (page, revision) = self.work.read(Origin::default(), is_long, read).await?;
         Ok((page.kvs.into_iter().next(), revision))
     }
 }

@@ -1,13 +1,14 @@
 //! A range as a stream of pieces. Each is read when the client has taken the one before.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use futures_util::stream::{Stream, once, unfold};
 use little_raft_api::etcdserverpb::{RangeResponse, RangeStreamResponse, ResponseHeader};
 use tonic::Status;
 
-use crate::engine::aside;
 use crate::store::RangeStream;
+use crate::work::{Origin, Work};
 
 /// The stream that a client receives.
 pub type Pieces = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
@@ -19,17 +20,24 @@ pub fn whole(range: RangeResponse) -> Pieces {
 }
 
 /// Returns the pieces of `range`. The last one gets the header.
-pub fn pieces(range: RangeStream, header: ResponseHeader) -> Pieces {
-    Box::pin(unfold(Some(range), move |range| async move {
-        let mut range = range?;
-        let read = aside(move || Ok((range.next()?, range))).await;
+pub fn pieces(
+    range: RangeStream,
+    header: ResponseHeader,
+    work: Arc<Work>,
+    origin: Origin,
+) -> Pieces {
+    Box::pin(unfold(Some((range, work)), move |rest| async move {
+        let (mut range, work) = rest?;
+        let is_long = range.is_long();
+        let read = move || Ok((range.next()?, range));
+        let read = work.read(origin, is_long, read).await;
         Some(match read {
             Err(status) => (Err(status), None),
             Ok((mut piece, range)) => {
                 let is_last = piece.header.is_some();
                 piece.header = is_last.then_some(header);
                 let range_response = Some(piece);
-                let rest = (!is_last).then_some(range);
+                let rest = (!is_last).then_some((range, work));
                 (Ok(RangeStreamResponse { range_response }), rest)
             }
         })

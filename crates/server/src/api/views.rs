@@ -7,18 +7,35 @@ use futures_util::{Stream, StreamExt, future, stream};
 use little_raft_api::group::views_server;
 use little_raft_api::group::{View, WatchViewsRequest};
 use little_raft_page::frame::Frame;
+use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use crate::command::Auth;
+use crate::status::too_many_requests;
 use crate::store::Reader;
 use crate::views::Views;
+
+/// The most streams at once. Each begins with megabytes of the past.
+const STREAMS_MAX: usize = 64;
 
 /// The service.
 pub struct Watched {
     /// The moments to tell.
-    pub views: Arc<Views>,
+    views: Arc<Views>,
     /// The store with the users. A witness has none.
-    pub reader: Option<Reader>,
+    reader: Option<Reader>,
+    streams: Arc<Semaphore>,
+}
+
+impl Watched {
+    /// Creates the service. A witness has no `reader`.
+    pub fn new(views: &Arc<Views>, reader: Option<Reader>) -> Self {
+        Self {
+            views: Arc::clone(views),
+            reader,
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        }
+    }
 }
 
 #[tonic::async_trait]
@@ -29,11 +46,16 @@ impl views_server::Views for Watched {
         &self,
         _request: Request<WatchViewsRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
+        let place = Arc::clone(&self.streams).try_acquire_owned();
+        let place = place.map_err(|_| too_many_requests())?;
         let start = self.views.start;
         let (past, now) = self.views.watch();
         let now = now.map(|frame| vec![frame]);
         let views = stream::iter([past]).chain(now);
-        let views = views.map(move |frames| view(&frames, start));
+        let views = views.map(move |frames| {
+            let _ = &place;
+            view(&frames, start)
+        });
         Ok(Response::new(match self.reader.clone() {
             Some(reader) => {
                 let begun = Rights::of(&reader.auth());

@@ -106,10 +106,7 @@ impl Witness {
     /// Returns the routers for all services and pages.
     pub fn routers(self: Arc<Self>) -> Routers {
         let maintenance = MaintenanceServer::from_arc(Arc::clone(&self));
-        let views = ViewsServer::new(Watched {
-            views: Arc::clone(&self.views),
-            reader: None,
-        });
+        let views = ViewsServer::new(Watched::new(&self.views, None));
         let router = Router::new()
             .route_service("/etcdserverpb.Maintenance/Status", maintenance)
             .route_service("/little_raft_group.Views/Watch", views);

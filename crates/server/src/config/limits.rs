@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::ServeArgs;
+use super::{Config, ServeArgs};
 
 /// etcd's default and its minimum for --watch-progress-notify-interval. 0 stands for the default.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
@@ -12,6 +12,15 @@ pub(super) const REQUEST_BYTES: u64 = 3 << 19;
 /// A larger request doesn't fit into a message between replicas.
 const REQUEST_BYTES_MAX: u64 = 16 << 20;
 pub(super) const TOKEN_SECONDS: u64 = 300;
+/// The bytes that etcd's transport allows above its request limit.
+const TRANSPORT_SLACK_BYTES: usize = 512 << 10;
+
+impl Config {
+    /// Returns the bytes of the largest message that a client may send.
+    pub fn message_bytes_max(&self) -> usize {
+        self.request_bytes_max + TRANSPORT_SLACK_BYTES
+    }
+}
 
 pub(super) fn progress_interval(args: &ServeArgs) -> Duration {
     let older = args.experimental_watch_progress_notify_interval;

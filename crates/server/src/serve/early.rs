@@ -3,7 +3,6 @@
 //!
 //! Connections of gRPC wait, so that their clients use other members meanwhile.
 
-use std::io;
 use std::time::Duration;
 
 use axum::Router;
@@ -14,12 +13,12 @@ use tokio::sync::mpsc::channel;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
-use tonic::codegen::tokio_stream::{self, StreamExt};
-use tonic::service::Routes;
-use tonic::transport::Server;
+use tokio_util::sync::CancellationToken;
+use tonic::codegen::tokio_stream::StreamExt;
 
 use super::notify;
 use crate::port::connections::{Client, Clients};
+use crate::port::http::serve_client;
 
 /// The time in which systemd must hear of the server again.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -58,12 +57,12 @@ impl Early {
                     client = clients.next() => client,
                     () = waiting.closed() => return,
                 };
-                let Some(Ok(client)) = client else { return };
+                let Some(client) = client else { return };
                 let (waiting, is_open) = (waiting.clone(), is_open.clone());
                 tokio::spawn(async move {
                     if let Some(client) = answer_early(client, is_open).await {
                         // Nobody takes it if the server has stopped meanwhile.
-                        let _ = waiting.send(Ok(client)).await;
+                        let _ = waiting.send(client).await;
                     }
                 });
             }
@@ -85,17 +84,12 @@ async fn answer_early(client: Client, mut is_open: watch::Receiver<bool>) -> Opt
         biased;
         _ = is_open.wait_for(|it| *it) => false,
         true = client.asks_for_pages() => true,
+        () = client.connection.login.closed() => return None,
     };
     if !is_early {
         return Some(client);
     }
-    let client = tokio_stream::once(Ok::<_, io::Error>(client));
-    let server = Server::builder()
-        .accept_http1(true)
-        .add_routes(Routes::from(pages()));
-    if let Err(error) = server.serve_with_incoming(client).await {
-        tracing::debug!(%error, "a page was not sent");
-    }
+    serve_client(client, pages(), None, CancellationToken::new()).await;
     None
 }
 
@@ -139,7 +133,7 @@ mod tests {
         let port = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
         let address = port.local_addr().expect("it is bound");
         let early = Early::begin();
-        let mut clients = early.answer(let_in(port, None, places()));
+        let mut clients = early.answer(let_in(port, None, places(100)));
         let mut grpc = TcpStream::connect(address).await.expect("it listens");
         let preface = grpc.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
         preface.expect("it is sent");
@@ -151,9 +145,9 @@ mod tests {
 
         drop(early);
         let client = timeout(TIMEOUT, clients.next()).await;
-        let client = client.expect("it is let in").expect("the port is open");
+        let mut client = client.expect("it is let in").expect("the port is open");
         let mut begin = [0; 3];
-        let read = client.expect("it is there").read_exact(&mut begin).await;
+        let read = client.read_exact(&mut begin).await;
         read.expect("nothing is lost");
         assert_eq!(&begin, b"PRI");
     }

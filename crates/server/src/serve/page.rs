@@ -1,6 +1,6 @@
 //! The page that shows the group, on a port of its own. It only looks.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use axum::Router;
 use axum::extract::{Extension, Request, State};
@@ -12,19 +12,27 @@ use futures_util::StreamExt;
 use headers::HeaderMapExt;
 use headers::authorization::{Authorization, Basic};
 use little_raft_cli::client::{Connection, TlsArgs};
-use little_raft_cli::page::follow;
+use little_raft_cli::page::{Followed, follow};
 use little_raft_page::answers::{About, Mode, events, files};
+use tokio::sync::Semaphore;
 use tonic::Status;
 
+use crate::api::Api;
 use crate::api::views::{Rights, until_rights_change};
-use crate::api::{Api, is_password};
 use crate::config::Config;
+use crate::port::connections;
+
+/// The most pages that are open at once.
+const PAGES_MAX: usize = 64;
 
 /// The server under the page, and how the page reaches all members.
 #[derive(Clone)]
 struct Seen {
     api: Arc<Api>,
     connection: Arc<Connection>,
+    /// The connections to the members, which all open pages share. All users see the same, until any rights change.
+    group: Arc<Mutex<Option<(Rights, Weak<Followed>)>>>,
+    pages: Arc<Semaphore>,
 }
 
 /// The page's user, if the cluster has users, and the rights at the time when the password was checked.
@@ -41,6 +49,8 @@ pub fn router(api: &Arc<Api>, config: &Config) -> Router {
     let seen = Seen {
         api: Arc::clone(api),
         connection: Arc::new(connection(config)),
+        group: Arc::default(),
+        pages: Arc::new(Semaphore::new(PAGES_MAX)),
     };
     let frames = Router::new().route("/frames", get(frames));
     frames
@@ -72,7 +82,8 @@ async fn ask_for_user(State(seen): State<Seen>, mut request: Request, next: Next
     if !shows_the_group {
         return next.run(request).await;
     }
-    match user(&seen.api, request.headers()).await {
+    let connection = connections::Connection::of(request.extensions());
+    match user(&seen.api, connection, request.headers()).await {
         Ok(Some(user)) => {
             request.extensions_mut().insert(user);
             next.run(request).await
@@ -89,45 +100,72 @@ async fn ask_for_user(State(seen): State<Seen>, mut request: Request, next: Next
 }
 
 /// Returns the user who asks, or `None` if it is none. This asks no other member, so that the page also works without a majority.
-async fn user(api: &Api, headers: &HeaderMap) -> Result<Option<User>, Status> {
+async fn user(
+    api: &Api,
+    connection: &connections::Connection,
+    headers: &HeaderMap,
+) -> Result<Option<User>, Status> {
     let auth = api.reader.auth();
     let rights = Rights::of(&auth);
     if !auth.enabled {
+        connection.login.succeed();
         return Ok(Some(User(None, rights)));
     }
     let Some(Authorization(given)) = headers.typed_get::<Authorization<Basic>>() else {
         return Ok(None);
     };
     let name = given.username().to_owned();
-    let is_user = is_password(&auth, &name, given.password().to_owned()).await?;
+    let is_user = api
+        .log_in(connection, &auth, &name, given.password().to_owned())
+        .await?;
     Ok(is_user.then_some(User(Some(name), rights)))
 }
 
-/// Follows the group with the rights of the page's user.
-async fn frames(
-    State(seen): State<Seen>,
-    Extension(User(user, rights)): Extension<User>,
-) -> Response {
-    let Seen { api, connection } = seen;
-    let (endpoints, connecting) = (connection.endpoints.clone(), Arc::clone(&api));
-    let connect = move |endpoints| {
-        let mut connection = Connection {
-            endpoints,
-            ..Connection::clone(&connection)
-        };
-        if let Some(user) = &user {
-            // Other members get a token and never the password.
-            let token = connecting.tokens.make(&connecting.reader.auth(), user);
-            connection.credentials.token = token.ok();
-        }
-        connection
+/// Shows the group, moment by moment.
+async fn frames(State(seen): State<Seen>, Extension(user): Extension<User>) -> Response {
+    let Ok(page) = Arc::clone(&seen.pages).try_acquire_owned() else {
+        let text = format!("{PAGES_MAX} pages are open already: close one\n");
+        return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     };
-    let group = follow(endpoints, connect, |_| {});
+    let rights = user.1;
+    let group = seen.group(user);
     let frames = group.watch().await.map(move |frame| {
         // The members are asked for as long as somebody watches.
-        let _ = &group;
+        let _ = (&group, &page);
         frame
     });
-    let frames = until_rights_change(frames, api.reader.clone(), rights);
-    events(frames.take_until(Box::pin(api.endings.next(false))))
+    let frames = until_rights_change(frames, seen.api.reader.clone(), rights);
+    events(frames.take_until(Box::pin(seen.api.endings.next(false))))
+}
+
+impl Seen {
+    /// Returns the group as other pages follow it. If none does, this user's page begins to.
+    fn group(&self, User(user, rights): User) -> Arc<Followed> {
+        let mut shared = self.group.lock().unwrap_or_else(PoisonError::into_inner);
+        let same_rights = shared.as_ref().filter(|(since, _)| *since == rights);
+        if let Some(group) = same_rights.and_then(|(_, group)| group.upgrade()) {
+            return group;
+        }
+        let group = Arc::new(self.follow(user));
+        *shared = Some((rights, Arc::downgrade(&group)));
+        group
+    }
+
+    /// Follows the group with the rights of a user.
+    fn follow(&self, user: Option<String>) -> Followed {
+        let (api, connection) = (Arc::clone(&self.api), Arc::clone(&self.connection));
+        let connect = move |endpoints| {
+            let mut connection = Connection {
+                endpoints,
+                ..Connection::clone(&connection)
+            };
+            if let Some(user) = &user {
+                // Other members get a token and never the password.
+                let token = api.tokens.make(&api.reader.auth(), user);
+                connection.credentials.token = token.ok();
+            }
+            connection
+        };
+        follow(self.connection.endpoints.clone(), connect, |_| {})
+    }
 }

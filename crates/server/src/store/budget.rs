@@ -4,7 +4,7 @@
 use std::cell::Cell;
 
 use super::error::Refusal;
-use super::index::Version;
+use super::index::{Index, KeyRange, Version};
 use crate::command::Limits;
 use crate::command::command::Kind;
 
@@ -49,17 +49,17 @@ impl Budget {
         }
     }
 
-    /// Returns the number of keys that may still be visited, if there is a limit.
-    pub fn keys(&self) -> Option<u64> {
-        self.keys.as_ref().map(Cell::get)
-    }
-
-    /// Pays for a visit of `keys` keys, of a range or of a single one.
+    /// Pays for a walk through a range, or for a visit of a single key. Keys whose deletion is `compacted` cost nothing.
     ///
     /// # Errors
-    /// If the request may not visit so many.
-    pub fn visit(&self, keys: u64, is_single: bool) -> Result<(), Refusal> {
-        let more = if is_single { 0 } else { RANGE_KEYS };
+    /// If the request may not visit so many keys.
+    pub fn walk(&self, index: &Index, range: KeyRange<'_>, compacted: i64) -> Result<(), Refusal> {
+        let Some(left) = &self.keys else {
+            return Ok(());
+        };
+        // Whoever has too little left needn't know by how much.
+        let keys = index.count(range, compacted, left.get().saturating_add(1));
+        let more = if range.end.is_empty() { 0 } else { RANGE_KEYS };
         spend(&self.keys, keys + more)
     }
 

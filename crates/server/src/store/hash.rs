@@ -64,7 +64,7 @@ impl Reader {
         &self,
         choose: impl FnOnce(&State) -> Result<(Vec<Revision>, T), Refusal>,
     ) -> Result<(u32, T), Refusal> {
-        let turn = self.shared.turn(ALL);
+        let turn = self.shared.turn(&[ALL]);
         let state = self.shared.read();
         let (mut chosen, said) = choose(&state)?;
         // The view is opened under the lock, so it has every record that isn't in memory.

@@ -73,6 +73,11 @@ pub struct KeyRange<'a> {
 }
 
 impl<'a> KeyRange<'a> {
+    /// Creates the range from `key` to `end`.
+    pub fn new(key: &'a [u8], end: &'a [u8]) -> Self {
+        Self { key, end }
+    }
+
     /// Returns whether `key` is in the range.
     pub fn contains(self, key: &[u8]) -> bool {
         self.bounds()

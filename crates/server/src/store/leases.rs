@@ -13,6 +13,9 @@ use super::record::Record;
 use super::span::Edge;
 use crate::command::Lease;
 
+/// The bytes that a lease takes in memory.
+const LEASE_BYTES: u64 = 400;
+
 /// The leases and their keys.
 ///
 /// Invariant: `ends` knows each lease, and `keys` and `bound` say the same.
@@ -42,6 +45,11 @@ impl Leases {
     /// Returns all leases, by id.
     pub fn all(&self) -> &RedBlackTreeMapSync<i64, Lease> {
         &self.all
+    }
+
+    /// Returns about how many bytes the leases take, without their keys.
+    pub fn bytes(&self) -> u64 {
+        self.all.size() as u64 * LEASE_BYTES
     }
 
     /// Returns whether a lease has a key in this span.
@@ -109,15 +117,17 @@ impl Leases {
 }
 
 impl Reader {
-    /// Returns a lease and its keys.
-    pub fn lease(&self, id: i64) -> Option<(Lease, Vec<Bytes>)> {
+    /// Returns a lease, and its keys if `with_keys` is set.
+    pub fn lease(&self, id: i64, with_keys: bool) -> Option<(Lease, Vec<Bytes>)> {
         let state = self.shared.read();
         let lease = state.leases.all.get(&id)?;
-        Some((*lease, state.leases.keys(id).cloned().collect()))
+        let keys = state.leases.keys(id).take_while(|_| with_keys);
+        Some((*lease, keys.cloned().collect()))
     }
 
     /// Returns the ids of all leases, earliest end first as far as this replica knows.
     pub fn leases(&self) -> Vec<i64> {
+        let _turn = self.shared.turn_for_leases();
         self.shared.read().leases.ends.ids()
     }
 

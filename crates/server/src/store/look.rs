@@ -68,13 +68,8 @@ impl Look<'_> {
 
     /// Pays for a walk through the range.
     pub fn visit(&self, range: KeyRange<'_>) -> Result<(), Refusal> {
-        let Some(left) = self.budget.keys() else {
-            return Ok(());
-        };
-        let index = &self.state.index;
-        // Whoever has too little left needn't know by how much.
-        let count = index.count(range, self.horizon.compacted, left.saturating_add(1));
-        self.budget.visit(count, range.end.is_empty())
+        self.budget
+            .walk(&self.state.index, range, self.horizon.compacted)
     }
 
     /// Selects the keys of a range.

@@ -37,18 +37,18 @@ mod state;
 mod sum;
 #[cfg(test)]
 pub(crate) mod tests;
+mod walks;
 mod weight;
 
 use std::io;
 use std::mem;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use little_raft::Position;
 use little_raft::state_machine::{LibraryState, Question};
 use little_raft::{Entry, StateMachine};
-use little_raft_api::etcdserverpb::request_op::Request;
 use little_raft_api::etcdserverpb::response_op::Response;
 use little_raft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnResponse};
 use prost::Message;
@@ -82,15 +82,13 @@ use health::Health;
 use index::KeyRange;
 use look::{LazyView, Look, header};
 use maintenance::{Maintenance, Signal};
-use point::NEVER_COMPACTED;
 use range::{Horizon, Selection};
 use space::Space;
 use state::State;
+use walks::LongWalks;
 
 /// The size of the two tables of an empty store: a page each.
 const TABLES_BYTES: u64 = 2 * 4096;
-/// A walk through so many keys is long.
-const LONG_WALK_KEYS: u64 = 1000;
 
 /// Encodes a command for the log, with the limits of this version.
 pub fn encode(kind: Kind) -> Bytes {
@@ -126,7 +124,7 @@ struct Shared {
     disk: Disk,
     /// Changes after each round of the store's thread. Whether that was the last one.
     rounds: watch::Sender<bool>,
-    long_walk: Mutex<()>,
+    long_walks: LongWalks,
     /// The newest committed revision, for those who wait for it.
     newest: watch::Sender<i64>,
     /// When the first lease ends.
@@ -141,7 +139,11 @@ impl Shared {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.try_write().unwrap_or_else(|refused| {
+            drop(refused);
+            self.long_walks.write_waits();
+            self.state.write().unwrap_or_else(PoisonError::into_inner)
+        })
     }
 
     fn health(&self) -> &Health {
@@ -152,20 +154,6 @@ impl Shared {
     fn announce(&self, revision: i64, first_lease_end: Option<u64>) {
         replace(&self.newest, revision);
         replace(&self.first_lease_end, first_lease_end);
-    }
-
-    /// Waits for a turn if a walk through `range` is long. A write waits for all walks under way, so only one of them
-    /// may be long.
-    fn turn(&self, range: KeyRange<'_>) -> Option<MutexGuard<'_, ()>> {
-        let keys = self
-            .read()
-            .index
-            .count(range, NEVER_COMPACTED, LONG_WALK_KEYS);
-        let is_long = keys == LONG_WALK_KEYS;
-        is_long.then(|| {
-            let turn = self.long_walk.lock();
-            turn.unwrap_or_else(PoisonError::into_inner)
-        })
     }
 }
 
@@ -228,7 +216,7 @@ impl Store {
             state,
             disk,
             rounds: watch::Sender::default(),
-            long_walk: Mutex::default(),
+            long_walks: LongWalks::default(),
             newest,
             first_lease_end,
             signal: Signal::default(),
@@ -376,28 +364,6 @@ impl StateMachine for Store {
     }
 }
 
-/// Returns the ranges that a transaction may walk through if it only reads.
-fn ranges(request: &TxnRequest) -> Vec<KeyRange<'_>> {
-    let compares = request.compare.iter();
-    let mut ranges: Vec<_> = compares
-        .map(|it| KeyRange {
-            key: &it.key,
-            end: &it.range_end,
-        })
-        .collect();
-    for op in request.success.iter().chain(&request.failure) {
-        match &op.request {
-            Some(Request::RequestRange(it)) => ranges.push(KeyRange {
-                key: &it.key,
-                end: &it.range_end,
-            }),
-            Some(Request::RequestTxn(nested)) => ranges.extend(self::ranges(nested)),
-            _ => {}
-        }
-    }
-    ranges
-}
-
 impl Reader {
     /// Reads a range at the newest revision, or at the one that the request names. Returns the page and the store's
     /// revision.
@@ -428,10 +394,9 @@ impl Reader {
         request: &RangeRequest,
         permit: impl Fn(&State) -> Result<(), Refusal>,
     ) -> Result<(Page, i64), Refusal> {
-        let turn = self.shared.turn(KeyRange {
-            key: &request.key,
-            end: &request.range_end,
-        });
+        let turn = self
+            .shared
+            .turn(&[KeyRange::new(&request.key, &request.range_end)]);
         let state = self.shared.read();
         permit(&state)?;
         let horizon = Horizon::at(&state.committed);
@@ -456,9 +421,7 @@ impl Reader {
         let permit = |state: &State| state.auth.rights(caller)?.txn(state, request);
         let view = LazyView::new(&self.shared.disk);
         let budget = Budget::new(Some(LIMITS));
-        let turn = ranges(request)
-            .into_iter()
-            .find_map(|range| self.shared.turn(range));
+        let turn = self.shared.turn(&walks::ranges(request));
         let state = self.shared.read();
         permit(&state)?;
         let horizon = Horizon::at(&state.committed);
@@ -533,9 +496,15 @@ impl Reader {
         self.shared.read().bytes
     }
 
+    /// Returns the bytes that count for the quota: those of the records, and the memory of the leases.
+    pub fn quota_bytes(&self) -> u64 {
+        let state = self.shared.read();
+        state.bytes + state.leases.bytes()
+    }
+
     /// Returns the bytes of the file that are in use. As in etcd, these are some even if the store is empty.
     pub fn used_bytes(&self) -> u64 {
-        self.bytes() + TABLES_BYTES
+        self.quota_bytes() + TABLES_BYTES
     }
 
     /// Returns the times that commits to the file take.

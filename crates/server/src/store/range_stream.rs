@@ -76,6 +76,11 @@ impl RangeStream {
         self.newest
     }
 
+    /// Returns whether the rest of it takes long to read.
+    pub fn is_long(&self) -> bool {
+        self.reader.is_long_range(&self.rest)
+    }
+
     /// Reads the next piece. The last one has a header, and the number of all keys in the range.
     ///
     /// # Errors
@@ -105,7 +110,7 @@ impl RangeStream {
             key: &self.rest.key,
             end: &self.rest.range_end,
         };
-        let _turn = self.reader.shared.turn(range);
+        let _turn = self.reader.shared.turn(&[range]);
         let state = self.reader.shared.read();
         let revision = Horizon::at(&state.committed).resolve(self.rest.revision)?;
         let mut keys = state.index.range(range, revision);

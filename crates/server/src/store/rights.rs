@@ -190,6 +190,9 @@ impl Rights<'_> {
     /// # Errors
     /// If the caller lacks one of them.
     pub fn txn(&self, state: &State, request: &TxnRequest) -> Result<(), Refusal> {
+        if let Self::All = self {
+            return Ok(());
+        }
         for compare in &request.compare {
             self.read(&compare.key, &compare.range_end)?;
         }
@@ -256,6 +259,23 @@ pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Refu
 }
 
 impl Reader {
+    /// Checks the rights to a command as this replica knows them now. They are checked again when the command is applied.
+    ///
+    /// # Errors
+    /// If the caller lacks one.
+    pub fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Refusal> {
+        permit(&self.shared.read(), caller, command)
+    }
+
+    /// Does the same for a transaction.
+    ///
+    /// # Errors
+    /// If the caller lacks a right.
+    pub fn permit_txn(&self, caller: &Caller, request: &TxnRequest) -> Result<(), Refusal> {
+        let state = self.shared.read();
+        state.auth.rights(caller)?.txn(&state, request)
+    }
+
     /// Checks the right to know the keys of a lease.
     ///
     /// # Errors
@@ -271,6 +291,7 @@ impl Reader {
     /// # Errors
     /// If the caller may not read one of them.
     pub fn permit_all_leases(&self, caller: &Caller) -> Result<(), Refusal> {
+        let _turn = self.shared.turn_for_leases();
         let state = self.shared.read();
         let rights = state.auth.rights(caller)?;
         let mut leases = state.leases.all().keys();

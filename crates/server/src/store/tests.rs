@@ -621,17 +621,20 @@ fn p58_an_unknown_command_ends_the_replica() {
 #[test]
 fn only_one_read_at_a_time_walks_through_many_keys() {
     let mut driven = Driven::in_memory();
-    for number in 0..LONG_WALK_KEYS {
+    for number in 0..walks::LONG_READ_KEYS {
         let put = put(&format!("many/{number}"), "value");
         driven.apply(put).expect("there is room");
     }
     let shared = &driven.store.reader.shared;
     let range = |end| KeyRange { key: b"many/", end };
-    let long = shared.turn(range(b"many0"));
+    let long = shared.turn(&[range(b"many0")]);
     assert!(long.is_some());
-    assert!(shared.long_walk.try_lock().is_err(), "others wait");
     assert!(
-        shared.turn(range(b"many/1")).is_none(),
+        shared.long_walks.not_before.try_lock().is_err(),
+        "others wait"
+    );
+    assert!(
+        shared.turn(&[range(b"many/1")]).is_none(),
         "a short one doesn't"
     );
 }
@@ -650,7 +653,7 @@ fn a_transaction_has_the_ranges_of_its_compares_and_of_nested_ones() {
         success: vec![op(Request::RequestTxn(nested))],
         ..TxnRequest::default()
     };
-    let ends: Vec<&[u8]> = ranges(&txn).iter().map(|range| range.end).collect();
+    let ends: Vec<&[u8]> = walks::ranges(&txn).iter().map(|range| range.end).collect();
     assert_eq!(ends, [&b""[..], &all().range_end]);
 }
 

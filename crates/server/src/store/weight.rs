@@ -1,12 +1,20 @@
 //! The sizes of answers, before they are read. The index knows them.
 
+use bytes::Bytes;
 use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest};
+use little_raft_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 
 use super::Reader;
+use super::budget::{Budget, LIMITS};
+use super::error::Refusal;
 use super::index::KeyRange;
+use super::point::NEVER_COMPACTED;
 use super::range::{limit, passes, wanted};
 use super::record::HEADER_BYTES;
+use crate::command::command::Kind;
+
+/// The bytes of a lease in a list: its id, and the tags around it.
+const LISTED_LEASE_BYTES: u64 = 12;
 
 impl Reader {
     /// Returns about how many bytes the answer to a range request would have now.
@@ -15,7 +23,7 @@ impl Reader {
             key: &request.key,
             end: &request.range_end,
         };
-        let _turn = self.shared.turn(range);
+        let _turn = self.shared.turn(&[range]);
         let state = self.shared.read();
         let revision = match request.revision {
             ..=0 => state.committed.revision,
@@ -36,31 +44,56 @@ impl Reader {
         sum.min(largest.saturating_mul(limit(request) as u64))
     }
 
-    /// Does the same for a deletion that returns what it deletes.
-    pub fn weigh_deletion(&self, request: &DeleteRangeRequest) -> u64 {
-        self.weigh(&RangeRequest {
-            key: request.key.clone(),
-            range_end: request.range_end.clone(),
-            ..RangeRequest::default()
-        })
+    /// Does the same for the list of all leases.
+    pub fn weigh_leases(&self) -> u64 {
+        self.shared.read().leases.all().size() as u64 * LISTED_LEASE_BYTES
     }
 
-    /// Does the same for a transaction, whichever branch runs.
-    pub fn weigh_txn(&self, request: &TxnRequest) -> u64 {
-        let weigh = |op: &RequestOp| match &op.request {
-            Some(Request::RequestRange(read)) => self.weigh(read),
-            Some(Request::RequestDeleteRange(delete)) if delete.prev_kv => {
-                self.weigh_deletion(delete)
-            }
-            Some(Request::RequestPut(put)) if put.prev_kv => self.weigh(&RangeRequest {
-                key: put.key.clone(),
-                ..RangeRequest::default()
-            }),
-            Some(Request::RequestTxn(nested)) => self.weigh_txn(nested),
+    /// Does the same for a deletion that returns what it deletes, or for a transaction. Other answers are small.
+    pub fn weigh_command(&self, command: &Kind) -> u64 {
+        match command {
+            Kind::DeleteRange(request) => self.weigh(&range(&request.key, &request.range_end)),
+            Kind::Txn(request) => self.weigh_txn(request),
             _ => 0,
+        }
+    }
+
+    /// Does the same for a transaction, whichever branch runs. It visits no more keys than the transaction itself may. If the branches
+    /// have more, the answer counts as the largest one that is allowed.
+    pub fn weigh_txn(&self, request: &TxnRequest) -> u64 {
+        let bytes = self.weigh_branches(request, &Budget::new(Some(LIMITS)));
+        bytes.unwrap_or(LIMITS.bytes).min(LIMITS.bytes)
+    }
+
+    fn weigh_branches(&self, request: &TxnRequest, budget: &Budget) -> Result<u64, Refusal> {
+        let weigh = |op: &RequestOp| match &op.request {
+            Some(Request::RequestRange(read)) => self.weigh_within(read, budget),
+            Some(Request::RequestDeleteRange(delete)) if delete.prev_kv => {
+                self.weigh_within(&range(&delete.key, &delete.range_end), budget)
+            }
+            Some(Request::RequestPut(put)) if put.prev_kv => {
+                self.weigh_within(&range(&put.key, &Bytes::new()), budget)
+            }
+            Some(Request::RequestTxn(nested)) => self.weigh_branches(nested, budget),
+            _ => Ok(0),
         };
-        let success = request.success.iter().map(weigh).sum::<u64>();
-        let failure = request.failure.iter().map(weigh).sum();
-        success.max(failure)
+        let branch = |ops: &[RequestOp]| ops.iter().map(weigh).sum::<Result<u64, Refusal>>();
+        Ok(branch(&request.success)?.max(branch(&request.failure)?))
+    }
+
+    fn weigh_within(&self, request: &RangeRequest, budget: &Budget) -> Result<u64, Refusal> {
+        let range = KeyRange::new(&request.key, &request.range_end);
+        let turn = self.shared.turn(&[range]);
+        budget.walk(&self.shared.read().index, range, NEVER_COMPACTED)?;
+        drop(turn);
+        Ok(self.weigh(request))
+    }
+}
+
+fn range(key: &Bytes, range_end: &Bytes) -> RangeRequest {
+    RangeRequest {
+        key: key.clone(),
+        range_end: range_end.clone(),
+        ..RangeRequest::default()
     }
 }

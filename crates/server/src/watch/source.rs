@@ -8,9 +8,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::engine::aside;
 use crate::status::{refused, too_much_unread};
 use crate::store::{Events, Reader, Refusal, Wanted};
+use crate::work::offload;
 
 /// The most streams that read old events from the disk at once. Each takes a thread, and other reads need threads, too.
 const TURNS: usize = 4;
@@ -117,7 +117,7 @@ impl Source {
         };
         match is_short {
             true => read().map_err(refused),
-            false => aside(read).await,
+            false => offload(read).await,
         }
     }
 }

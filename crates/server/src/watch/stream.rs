@@ -49,6 +49,8 @@ pub struct Stream {
     ending: Ending,
     permit: Permit,
     requests: Streaming<WatchRequest>,
+    /// The client has sent its last request. It still listens to its watches: over HTTP, most clients send only one request.
+    has_all_requests: bool,
     /// The answers that are made: those to one request, or one page of events.
     answers: VecDeque<WatchResponse>,
     /// The room that the page takes until the client asks for more.
@@ -101,6 +103,7 @@ impl Stream {
             ending,
             permit,
             requests,
+            has_all_requests: false,
             answers: VecDeque::new(),
             room: None,
         };
@@ -112,20 +115,22 @@ impl Stream {
         }))
     }
 
-    /// Returns the next answer, or `None` if the client has gone.
+    /// Returns the next answer, or `None` if there will be no more.
     async fn next(&mut self) -> Option<Answer> {
         loop {
             if let Some(answer) = self.answers.pop_front() {
                 return Some(Ok(answer));
+            }
+            if self.has_all_requests && self.watches.is_empty() && self.asked.is_none() {
+                return None;
             }
             self.room = None;
             // The answer may wait only for the hub. Nothing else on the stream does.
             let asked = self.asked.map_or(0, |asked| asked.first);
             let done = tokio::select! {
                 status = &mut self.ending => Err(status),
-                request = next(&mut self.requests) => {
-                    self.handle(request?);
-                    Ok(())
+                request = self.requests.message(), if !self.has_all_requests => {
+                    request.map(|request| self.handle(request))
                 }
                 (id, revision) = self.mailbox.take() => self.read(id, revision).await,
                 _ = self.progress.tick() => {
@@ -141,8 +146,9 @@ impl Stream {
         }
     }
 
-    fn handle(&mut self, request: WatchRequest) {
-        match request.request_union {
+    fn handle(&mut self, request: Option<WatchRequest>) {
+        self.has_all_requests = request.is_none();
+        match request.and_then(|request| request.request_union) {
             Some(RequestUnion::CreateRequest(request)) => self.create(request),
             Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => {
@@ -340,16 +346,6 @@ impl Drop for Stream {
 fn reason(status: &Status) -> String {
     let code = format!("{:?}", status.code());
     format!("rpc error: code = {code} desc = {}", status.message())
-}
-
-/// Returns the client's next request, or `None` if the client has gone. One that has sent its last request still listens: over
-/// HTTP, most send only one.
-async fn next(requests: &mut Streaming<WatchRequest>) -> Option<WatchRequest> {
-    match requests.message().await {
-        Ok(Some(request)) => Some(request),
-        Ok(None) => std::future::pending().await,
-        Err(_) => None,
-    }
 }
 
 fn wanted(request: &WatchCreateRequest) -> Wanted {

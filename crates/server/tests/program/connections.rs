@@ -1,4 +1,4 @@
-//! More connections than the limit on open files allows: clients wait, and the replica can always open files for its
+//! More connections than the limit on open files allows: anonymous clients make way, and the replica can always open files for its
 //! log.
 
 #[allow(dead_code)] // shared with another test
@@ -20,6 +20,7 @@ use tonic::transport::Channel;
 
 use crate::bound::{self, block_on};
 use crate::common::Server;
+use crate::hostile::HTTP_2;
 
 const FILES: usize = 200;
 /// More connections than there can be open files, and few enough that the system queues the rest.
@@ -62,12 +63,12 @@ fn a_flood_of_half_sent_connections_stops_neither_the_replica_nor_its_clients() 
         let names = segments.map(|entry| entry.expect("it can be read").file_name());
         let segments = names.filter(|name| name.to_string_lossy().ends_with(".log"));
         assert!(segments.count() > 2, "the log grew");
-        // A new client waits until another connection closes.
-        let early = async { put(&mut server.kv().await, "early".into()).await };
-        let served = tokio::time::timeout(Duration::from_millis(200), early).await;
-        assert!(served.is_err(), "all places are taken");
+        // A new client takes the place of one of them.
+        let served = async { put(&mut server.kv().await, "late".into()).await };
+        let served = tokio::time::timeout(Duration::from_secs(20), served).await;
+        served.expect("it needn't wait until they have been silent for too long");
+        put(&mut kv, "last".into()).await;
         drop(half_sent);
-        put(&mut server.kv().await, "late".into()).await;
     });
     let ended = server.child.try_wait().expect("it can be asked");
     assert_eq!(ended, None, "it runs on");
@@ -161,8 +162,6 @@ fn a_replica_takes_as_many_files_as_the_system_allows() {
     assert_eq!(files[3..5], ["200", "200"], "soft and hard");
 }
 
-/// The first bytes of an HTTP/2 connection, with settings that change nothing.
-const HTTP_2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// The kinds of frames that a request and the end of a connection begin with.
 const HEADERS: u8 = 1;
 const GOAWAY: u8 = 7;

@@ -25,6 +25,9 @@ mod etcd_moves;
 mod flushed;
 mod gateway;
 mod generated;
+#[path = "../hostile/mod.rs"]
+mod hostile;
+mod hostile_clients;
 #[path = "../kept/mod.rs"]
 mod kept;
 mod leases;

@@ -1,14 +1,21 @@
 //! Messages as JSON, and in the form of gRPC.
 
-use axum::body::{Body, BodyDataStream};
-use bytes::BytesMut;
+use std::sync::Arc;
+
+use axum::body::BodyDataStream;
+use bytes::{BufMut, Bytes};
 use futures_util::StreamExt;
 use prost::Message;
 use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions};
 use tonic::Status;
 use tonic::codec::{self, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-use crate::store::Refusal;
+use crate::api::Api;
+use crate::status::message_too_large;
+use crate::work::Origin;
+
+/// A longer text is read on a thread of its own.
+const SMALL_BYTES_MAX: usize = 32 << 10;
 
 /// Returns a message as JSON, with the names of the `.proto` file.
 pub fn to_json(message: &DynamicMessage) -> Vec<u8> {
@@ -19,90 +26,51 @@ pub fn to_json(message: &DynamicMessage) -> Vec<u8> {
     text.into_inner()
 }
 
-/// The JSON objects in the body of a request, one after the other.
+/// The JSON objects in the body of a request, one after the other. Each frame of the body is one object.
 pub struct Messages {
-    body: BodyDataStream,
-    kind: MessageDescriptor,
-    bytes_max: usize,
-    text: BytesMut,
-    /// The part of the text that was looked through for the end of an object.
-    seen: usize,
-    depth: usize,
-    in_string: bool,
-    is_escaped: bool,
+    pub body: BodyDataStream,
+    pub kind: MessageDescriptor,
+    pub origin: Origin,
+    /// A witness has none. Its port takes only small texts.
+    pub api: Option<Arc<Api>>,
 }
 
 impl Messages {
-    pub fn new(body: Body, kind: MessageDescriptor, bytes_max: usize) -> Self {
-        Self {
-            body: body.into_data_stream(),
-            kind,
-            bytes_max,
-            text: BytesMut::new(),
-            seen: 0,
-            depth: 0,
-            in_string: false,
-            is_escaped: false,
+    /// Returns the next message, encoded as for gRPC, and `None` at the end.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        let text = self.body.next().await.transpose();
+        let text = text.map_err(|error| Status::from_error(error.into_inner()))?;
+        let Some(text) = text.filter(|text| !text.trim_ascii().is_empty()) else {
+            return Ok(None);
+        };
+        let (bytes, kind) = (text.len(), self.kind.clone());
+        let read = move || from_json(kind, &text);
+        let Some(api) = self.api.as_ref().filter(|_| bytes > SMALL_BYTES_MAX) else {
+            return read().map(Some);
+        };
+        let message = api.work.decode(self.origin, bytes, read).await??;
+        match message.len() > api.message_bytes_max {
+            true => Err(message_too_large(message.len(), api.message_bytes_max)),
+            false => Ok(Some(message)),
         }
-    }
-
-    /// Returns the next message as soon as its object is complete, and `None` at the end.
-    pub async fn next(&mut self) -> Result<Option<DynamicMessage>, Status> {
-        loop {
-            if let Some(end) = self.find_end() {
-                self.seen = 0;
-                let object = self.text.split_to(end);
-                return self.read(&object).map(Some);
-            }
-            if self.text.len() > self.bytes_max {
-                return Err(crate::status::refused(Refusal::TooLarge));
-            }
-            match self.body.next().await {
-                Some(Ok(bytes)) => self.text.extend_from_slice(&bytes),
-                Some(Err(error)) => return Err(Status::cancelled(error.to_string())),
-                None if self.text.trim_ascii().is_empty() => return Ok(None),
-                None => return self.read(&self.text).map(Some),
-            }
-        }
-    }
-
-    /// Returns the end of the first object, if it is complete.
-    fn find_end(&mut self) -> Option<usize> {
-        while let Some(byte) = self.text.get(self.seen) {
-            self.seen += 1;
-            match byte {
-                _ if self.is_escaped => self.is_escaped = false,
-                b'\\' => self.is_escaped = self.in_string,
-                b'"' => self.in_string = !self.in_string,
-                _ if self.in_string => {}
-                b'{' => self.depth += 1,
-                b'}' => {
-                    self.depth = self.depth.saturating_sub(1);
-                    if self.depth == 0 {
-                        return Some(self.seen);
-                    }
-                }
-                _ => {}
-            }
-        }
-        None
-    }
-
-    fn read(&self, text: &[u8]) -> Result<DynamicMessage, Status> {
-        let mut text = serde_json::Deserializer::from_slice(text);
-        // etcd passes over fields that it doesn't know, too.
-        let options = DeserializeOptions::new().deny_unknown_fields(false);
-        DynamicMessage::deserialize_with_options(self.kind.clone(), &mut text, &options)
-            .map_err(|error| Status::invalid_argument(error.to_string()))
     }
 }
 
-/// Codes any message, and decodes messages of one kind.
+fn from_json(kind: MessageDescriptor, text: &[u8]) -> Result<Bytes, Status> {
+    let mut text = serde_json::Deserializer::from_slice(text);
+    // etcd passes over fields that it doesn't know, too.
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    let message = DynamicMessage::deserialize_with_options(kind, &mut text, &options);
+    let message = message.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    Ok(message.encode_to_vec().into())
+}
+
+/// Sends encoded messages, and decodes messages of one kind.
 #[derive(Clone)]
 pub struct Codec(pub MessageDescriptor);
 
 impl codec::Codec for Codec {
-    type Encode = DynamicMessage;
+    type Encode = Bytes;
     type Decode = DynamicMessage;
     type Encoder = Self;
     type Decoder = Self;
@@ -117,12 +85,12 @@ impl codec::Codec for Codec {
 }
 
 impl Encoder for Codec {
-    type Item = DynamicMessage;
+    type Item = Bytes;
     type Error = Status;
 
-    fn encode(&mut self, message: DynamicMessage, into: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        let encoded = message.encode(into);
-        encoded.map_err(|error| Status::internal(error.to_string()))
+    fn encode(&mut self, message: Bytes, into: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        into.put(message);
+        Ok(())
     }
 }
 

@@ -5,10 +5,12 @@ mod messages;
 mod methods;
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header, uri::PathAndQuery};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
@@ -20,30 +22,25 @@ use tonic::client::Grpc;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Status};
 
+use super::Api;
 use crate::port::connections::Connection;
 use messages::{Codec, Messages, to_json};
 pub use methods::all as all_methods;
 
-/// Text takes more room than the message that it stands for: bytes become a third longer in base64.
-const TEXT_FACTOR: usize = 2;
-
 #[derive(Clone)]
 struct Gateway {
     services: Router,
-    text_bytes_max: usize,
+    api: Option<Arc<Api>>,
 }
 
-/// Returns the gateway to `services`, for messages of up to `message_bytes_max` bytes.
-pub fn routes(services: Router, message_bytes_max: usize) -> Router {
+/// Returns the gateway to `services`. A witness has no `api`.
+pub fn routes(services: Router, api: Option<Arc<Api>>) -> Router {
     let mut router = Router::new();
     // The older names are what clients written for etcd 3.2 and 3.3 use.
     for version in ["v3", "v3beta", "v3alpha"] {
         router = router.route(&format!("/{version}/{{*name}}"), post(answer));
     }
-    router.with_state(Gateway {
-        services,
-        text_bytes_max: TEXT_FACTOR * message_bytes_max,
-    })
+    router.with_state(Gateway { services, api })
 }
 
 async fn answer(
@@ -62,25 +59,34 @@ async fn answer(
 impl Gateway {
     async fn call(self, method: &MethodDescriptor, request: Request) -> Result<Response, Status> {
         let (head, body) = request.into_parts();
-        let mut messages = Messages::new(body, method.input(), self.text_bytes_max);
+        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+        let path = PathAndQuery::try_from(path).expect("names have only letters and dots");
+        let (metadata, extensions) = (metadata(&head.headers), connection(&head.extensions));
+        let origin = Connection::of(&extensions).origin;
+        if let Some(api) = &self.api {
+            // The rights come before the text is read.
+            api.let_pass(&grpc_head(&path, &metadata, &extensions))
+                .await?;
+        }
+        let mut messages = Messages {
+            body: body.into_data_stream(),
+            kind: method.input(),
+            origin,
+            api: self.api,
+        };
         // A call with a text that can't be read is never begun.
         let first = messages.next().await?;
         let has_more = method.is_client_streaming();
         // Where one request is wanted, an empty text stands for one without fields.
-        let first = first.or_else(|| (!has_more).then(|| DynamicMessage::new(method.input())));
+        let first = first.or_else(|| (!has_more).then(Bytes::new));
         let rest = has_more.then_some(messages);
         let rest = stream::unfold(rest, |rest| async {
             let mut messages = rest?;
             let next = messages.next().await.ok()??;
             Some((next, Some(messages)))
         });
-        let requests = tonic::Request::from_parts(
-            metadata(&head.headers),
-            connection(&head.extensions),
-            stream::iter(first).chain(rest),
-        );
-        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-        let path = PathAndQuery::try_from(path).expect("names have only letters and dots");
+        let requests =
+            tonic::Request::from_parts(metadata, extensions, stream::iter(first).chain(rest));
         let codec = Codec(method.output());
         let mut client = Grpc::new(self.services).max_decoding_message_size(usize::MAX);
         if method.is_server_streaming() {
@@ -95,6 +101,15 @@ impl Gateway {
         *response.extensions_mut() = extensions;
         Ok(response)
     }
+}
+
+/// Returns the head that a call has when it reaches the services.
+fn grpc_head(path: &PathAndQuery, metadata: &MetadataMap, extensions: &Extensions) -> Parts {
+    let (mut head, ()) = Request::new(()).into_parts();
+    head.uri = path.clone().into();
+    head.headers = metadata.clone().into_headers();
+    head.extensions = extensions.clone();
+    head
 }
 
 /// Returns the metadata of a call: the token that the client has from `/v3/auth/authenticate`, if there is one.

@@ -40,7 +40,7 @@ fn bound(key: &str, lease: i64) -> Kind {
 
 /// Returns all leases, and the keys of lease 7.
 fn known(reader: &Reader) -> (Vec<i64>, Vec<Bytes>) {
-    let keys = reader.lease(7).map(|(_, keys)| keys);
+    let keys = reader.lease(7, true).map(|(_, keys)| keys);
     (reader.leases(), keys.unwrap_or_default())
 }
 

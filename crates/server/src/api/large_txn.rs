@@ -1,0 +1,126 @@
+//! Transactions with very many operations. A megabyte has room for 100,000 of them. To decode and check them takes far longer than to
+//! send them, so the threads that answer all other clients don't do it.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::Response;
+use futures_util::StreamExt;
+use prost::DecodeError;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tonic::Status;
+
+use super::Api;
+use crate::port::connections::Connection;
+use crate::port::unfinished::GRPC_HEADER_BYTES;
+use crate::status::timed_out;
+
+/// The method for transactions.
+pub const PATH: &str = "/etcdserverpb.KV/Txn";
+/// A transaction with more fields is large. A compare is one field, and an operation is two.
+const FIELDS_MAX: usize = 2000;
+/// Time that a large transaction may keep its thread. It may wait there for a client that doesn't read.
+const TURN_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Api {
+    /// Answers a transaction. A large one waits for a thread of its own.
+    pub(super) async fn pass_txn(&self, request: Request, next: Next) -> Result<Response, Status> {
+        let origin = Connection::of(request.extensions()).origin;
+        let (head, body) = request.into_parts();
+        // Each frame of the body is one message.
+        let message = body.into_data_stream().next().await.transpose();
+        let message = message.map_err(|error| Status::from_error(error.into_inner()))?;
+        let message = message.unwrap_or_default();
+        let is_large = is_large(message.get(GRPC_HEADER_BYTES..).unwrap_or_default());
+        let bytes = message.len();
+        let answer = next.run(Request::from_parts(head, Body::from(message)));
+        if !is_large {
+            return Ok(answer.await);
+        }
+        let (_caller, has_left) = oneshot::channel::<()>();
+        let answer = async {
+            tokio::select! {
+                answer = answer => Ok(answer),
+                _ = tokio::time::timeout(TURN_TIMEOUT, has_left) => Err(timed_out()),
+            }
+        };
+        let answer = || Handle::current().block_on(answer);
+        self.work.decode(origin, bytes, answer).await?
+    }
+}
+
+/// Returns whether an encoded transaction has more than [`FIELDS_MAX`] fields. It reads no more than these.
+fn is_large(txn: &[u8]) -> bool {
+    let mut messages = vec![(Kind::Txn, txn)];
+    for _ in 0..=FIELDS_MAX {
+        while messages.pop_if(|(_, rest)| rest.is_empty()).is_some() {}
+        let Some((kind, rest)) = messages.last_mut() else {
+            return false;
+        };
+        match next_field(*kind, rest) {
+            Ok(nested) => messages.extend(nested),
+            // The decoder stops there, too.
+            Err(_) => return false,
+        }
+    }
+    true
+}
+
+/// The messages that can hold a transaction.
+#[derive(Clone, Copy)]
+enum Kind {
+    Txn,
+    Operation,
+}
+
+/// Reads one field of a message, and returns its content if that can hold a transaction.
+fn next_field<'a>(
+    kind: Kind,
+    rest: &mut &'a [u8],
+) -> Result<Option<(Kind, &'a [u8])>, DecodeError> {
+    let (tag, wire_type) = decode_key(rest)?;
+    let mut content = *rest;
+    skip_field(wire_type, tag, rest, DecodeContext::default())?;
+    // The numbers are those of `success`, `failure` and `request_txn` in `rpc.proto`.
+    let nested = match (kind, tag, wire_type) {
+        (Kind::Txn, 2 | 3, WireType::LengthDelimited) => Kind::Operation,
+        (Kind::Operation, 4, WireType::LengthDelimited) => Kind::Txn,
+        _ => return Ok(None),
+    };
+    let length = decode_varint(&mut content)? as usize;
+    Ok(Some((nested, &content[..length])))
+}
+
+#[cfg(test)]
+mod tests {
+    use little_raft_api::etcdserverpb::request_op::Request as Op;
+    use little_raft_api::etcdserverpb::{PutRequest, TxnRequest};
+    use prost::Message;
+
+    use super::*;
+    use crate::api::queue::op;
+
+    #[test]
+    fn operations_make_a_transaction_large_and_values_do_not() {
+        let put = op(Op::RequestPut(PutRequest {
+            value: vec![2; 500].into(),
+            ..PutRequest::default()
+        }));
+        let plain = TxnRequest {
+            success: vec![put; 128],
+            ..TxnRequest::default()
+        };
+        assert!(!is_large(&plain.encode_to_vec()));
+        let nested = TxnRequest {
+            failure: vec![op(Op::RequestTxn(plain)); 10],
+            ..TxnRequest::default()
+        };
+        let nested = nested.encode_to_vec();
+        assert!(is_large(&nested));
+        assert!(!is_large(&nested[..100]));
+    }
+}

@@ -1,0 +1,222 @@
+//! Connections on which nobody has logged in. Everybody can open them, so they get little, and make way for newer ones.
+//!
+//! A connection is anonymous until a call on it proves a user. If the cluster has no users, any call of the API does.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// The most anonymous connections.
+const CONNECTIONS_MAX: usize = 8192;
+/// The most calls under way on all anonymous connections together.
+const CALLS_MAX: usize = 1024;
+/// Time that a connection has for its login before a newer one may take its place.
+const LOGIN_TIME: Duration = Duration::from_secs(1);
+/// Time between two searches for a connection that has had this time.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
+
+/// All anonymous connections of a server.
+pub(super) struct Anonymous {
+    places: Arc<Semaphore>,
+    state: Mutex<State>,
+}
+
+/// Invariant: `calls` is the sum of the calls of `connections`.
+#[derive(Default)]
+struct State {
+    /// The connections by number, and so the oldest first.
+    connections: BTreeMap<u64, Entry>,
+    calls: usize,
+    last_number: u64,
+}
+
+struct Entry {
+    since: Instant,
+    calls: usize,
+    closed: CancellationToken,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Anonymous {
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self {
+            places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            state: Mutex::default(),
+        })
+    }
+
+    /// Adds a new connection, once there is a place for it.
+    pub async fn add(self: &Arc<Self>) -> Arc<Login> {
+        let place = self.take_place(&self.places).await;
+        let closed = CancellationToken::new();
+        let entry = Entry {
+            since: Instant::now(),
+            calls: 0,
+            closed: closed.clone(),
+            _place: place,
+        };
+        let mut state = self.state();
+        state.last_number += 1;
+        let number = state.last_number;
+        state.connections.insert(number, entry);
+        Arc::new(Login {
+            all: Arc::clone(self),
+            number,
+            is_anonymous: AtomicBool::new(true),
+            closed,
+        })
+    }
+
+    /// Takes one of `places` for a new connection. If none is free, the oldest anonymous connection is closed.
+    pub async fn take_place(&self, places: &Arc<Semaphore>) -> OwnedSemaphorePermit {
+        loop {
+            if places.available_permits() == 0 {
+                self.state().close_oldest();
+            }
+            if let Ok(place) = timeout(SEARCH_INTERVAL, Arc::clone(places).acquire_owned()).await {
+                return place.expect("nobody closes it");
+            }
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn close_oldest(&mut self) {
+        if let Some((&number, oldest)) = self.connections.first_key_value()
+            && oldest.since.elapsed() >= LOGIN_TIME
+        {
+            self.close(number);
+        }
+    }
+
+    /// Closes the connection with the most calls; among equal ones, the oldest.
+    fn close_busiest(&mut self) {
+        let newest_first = self.connections.iter().rev();
+        if let Some((&number, _)) = newest_first.max_by_key(|(_, entry)| entry.calls) {
+            self.close(number);
+        }
+    }
+
+    fn close(&mut self, number: u64) {
+        if let Some(entry) = self.remove(number) {
+            entry.closed.cancel();
+        }
+    }
+
+    fn remove(&mut self, number: u64) -> Option<Entry> {
+        let entry = self.connections.remove(&number)?;
+        self.calls -= entry.calls;
+        Some(entry)
+    }
+}
+
+/// Knows whether somebody has logged in on one connection.
+pub(crate) struct Login {
+    all: Arc<Anonymous>,
+    number: u64,
+    is_anonymous: AtomicBool,
+    closed: CancellationToken,
+}
+
+impl Login {
+    /// Notes that a call has proved its user. The bounds of anonymous connections then no longer hold for this one.
+    pub fn succeed(&self) {
+        if self.is_anonymous() {
+            self.is_anonymous.store(false, Ordering::Relaxed);
+            self.all.state().remove(self.number);
+        }
+    }
+
+    /// Counts a call until the result is dropped, if the connection is anonymous. A call too many closes the busiest connection.
+    pub(super) fn count_call(self: &Arc<Self>) -> Option<Call> {
+        if !self.is_anonymous() {
+            return None;
+        }
+        let mut state = self.all.state();
+        state.connections.get_mut(&self.number)?.calls += 1;
+        state.calls += 1;
+        if state.calls > CALLS_MAX {
+            state.close_busiest();
+        }
+        Some(Call(Arc::clone(self)))
+    }
+
+    /// Waits until the connection has to make way for others.
+    pub async fn closed(&self) {
+        self.closed.cancelled().await;
+    }
+
+    /// Returns whether nobody has logged in yet.
+    pub fn is_anonymous(&self) -> bool {
+        self.is_anonymous.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of the connection, from 1.
+    pub(super) fn number(&self) -> u64 {
+        self.number
+    }
+}
+
+impl Drop for Login {
+    fn drop(&mut self) {
+        self.all.state().remove(self.number);
+    }
+}
+
+/// A call under way on an anonymous connection.
+pub(super) struct Call(Arc<Login>);
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        let mut state = self.0.all.state();
+        if let Some(entry) = state.connections.get_mut(&self.0.number) {
+            entry.calls -= 1;
+            state.calls -= 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_oldest_anonymous_connection_makes_way_after_its_time_for_a_login() {
+        let (all, begun) = (Anonymous::new(), Instant::now());
+        let user = all.add().await;
+        user.succeed();
+        let mut anonymous = Vec::new();
+        for _ in 0..=CONNECTIONS_MAX {
+            anonymous.push(all.add().await);
+        }
+        assert!(begun.elapsed() >= LOGIN_TIME);
+        assert!(anonymous[0].closed.is_cancelled());
+        assert!(!anonymous[1].closed.is_cancelled());
+        assert!(!user.closed.is_cancelled());
+    }
+
+    #[tokio::test]
+    async fn a_call_too_many_closes_the_busiest_anonymous_connection() {
+        let all = Anonymous::new();
+        let [user, modest, busy] = [all.add().await, all.add().await, all.add().await];
+        let _before_the_login = user.count_call();
+        user.succeed();
+        let calls =
+            |login: &Arc<Login>| -> Vec<_> { (0..CALLS_MAX).map(|_| login.count_call()).collect() };
+        drop(calls(&modest));
+        let _under_way = [calls(&user), calls(&busy)];
+        assert!(!busy.closed.is_cancelled());
+        let _too_many = modest.count_call();
+        let closed = [user, modest, busy].map(|login| login.closed.is_cancelled());
+        assert_eq!(closed, [false, false, true]);
+    }
+}

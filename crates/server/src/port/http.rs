@@ -1,0 +1,232 @@
+//! HTTP/1 and HTTP/2 on the connections of clients, within their bounds.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{Method, Version, header};
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+use tonic::codegen::Service;
+use tonic::codegen::tokio_stream::StreamExt;
+
+use super::anonymous::Call;
+use super::connections::{Client, Clients, Connection};
+use super::listener::KEEPALIVE;
+use super::unfinished::{Framing, Json};
+
+/// The most calls under way on one connection. Clients keep further ones to themselves until others have ended.
+const CALLS_MAX: u32 = 10_000;
+/// The window of an HTTP/2 connection. It bounds no memory, since all that comes is read at once. It is large because the library
+/// cuts off a client with more small frames in a burst than fit into half of it, at 256 bytes each.
+const WINDOW_BYTES: u32 = 256 << 20;
+/// The most bytes of the headers of a request in HTTP/1.
+const HEADER_BYTES_MAX: usize = 64 << 10;
+/// Time between the notice that a silent connection ends, and its end. A request that is on its way meanwhile is answered.
+const NOTICE_TIME: Duration = Duration::from_secs(1);
+
+/// Answers the clients of a port until `stop` is cancelled, and then until their calls have ended. `calls_max` can lower the
+/// number of calls on one connection.
+pub(crate) async fn serve(
+    mut clients: Clients,
+    router: Router,
+    calls_max: Option<u32>,
+    stop: CancellationToken,
+) {
+    let (router, mut connections) = (router.with_state(()), JoinSet::new());
+    loop {
+        tokio::select! {
+            Some(client) = clients.next() => {
+                connections.spawn(serve_client(client, router.clone(), calls_max, stop.clone()));
+            }
+            Some(_) = connections.join_next() => {}
+            () = stop.cancelled() => break,
+        }
+    }
+    drop(clients);
+    while connections.join_next().await.is_some() {}
+}
+
+/// Answers one client. Its connection is closed if it doesn't complete a first request in time, or has to make way for others.
+pub(crate) async fn serve_client(
+    client: Client,
+    router: Router,
+    calls_max: Option<u32>,
+    stop: CancellationToken,
+) {
+    // The client may have waited for the server's start.
+    let deadline = client.deadline.max(Instant::now() + NOTICE_TIME);
+    let connection = Arc::new(Served {
+        connection: client.connection.clone(),
+        router,
+        has_asked: AtomicBool::new(false),
+    });
+    let service = service_fn(|request| Arc::clone(&connection).answer(request));
+    let builder = builder(calls_max);
+    let mut served = Box::pin(builder.serve_connection(TokioIo::new(client), service));
+    let login = &connection.connection.login;
+    tokio::select! {
+        _ = &mut served => return,
+        () = login.closed() => return,
+        () = connection.silent_at(deadline) => {}
+        () = stop.cancelled() => {}
+    }
+    served.as_mut().graceful_shutdown();
+    tokio::select! {
+        _ = served => {}
+        () = login.closed() => {}
+        () = connection.silent_at(deadline + NOTICE_TIME) => {}
+    }
+}
+
+fn builder(calls_max: Option<u32>) -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.http1().max_buf_size(HEADER_BYTES_MAX);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(KEEPALIVE)
+        .max_concurrent_streams(CALLS_MAX.min(calls_max.unwrap_or(CALLS_MAX)))
+        // The deadlines of all calls may pass at once. Without a limit, a client could open and cancel calls faster than they are
+        // dropped here.
+        .max_pending_accept_reset_streams(CALLS_MAX as usize)
+        .initial_connection_window_size(WINDOW_BYTES);
+    builder
+}
+
+/// The state that the requests of one connection share.
+struct Served {
+    connection: Connection,
+    router: Router,
+    /// Whether a request has come completely, or was answered.
+    has_asked: AtomicBool,
+}
+
+impl Served {
+    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response, Infallible> {
+        let Connection {
+            login, unfinished, ..
+        } = &self.connection;
+        let anonymous = login.count_call().map(Arc::new);
+        let framing = match is_grpc(&request) {
+            true => Framing::Grpc,
+            false => Framing::Json(Json::default()),
+        };
+        let (mut head, body) = request.into_parts();
+        head.extensions.insert(self.connection.clone());
+        let (messages, reader) = unfinished.split(Body::new(body), framing, login);
+        let mut reader = Box::pin(reader);
+        let answer = self
+            .router
+            .clone()
+            .call(Request::from_parts(head, messages));
+        let mut answer = std::pin::pin!(answer);
+        let early = tokio::select! {
+            biased;
+            () = &mut reader => None,
+            response = &mut answer => Some(response?),
+        };
+        self.has_asked.store(true, Ordering::Relaxed);
+        let response = match early {
+            // The requests of a stream go on after its answer has begun.
+            Some(response) => {
+                let anonymous = anonymous.clone();
+                tokio::spawn(reader.map(|()| drop(anonymous)));
+                response
+            }
+            None => answer.await?,
+        };
+        Ok(match anonymous {
+            Some(call) if login.is_anonymous() => response.map(|body| until_sent(body, call)),
+            _ => response,
+        })
+    }
+
+    /// Returns at `deadline` if the client hasn't asked anything by then. Otherwise it never returns.
+    async fn silent_at(&self, deadline: Instant) {
+        sleep_until(deadline).await;
+        if self.has_asked.load(Ordering::Relaxed) {
+            std::future::pending().await
+        }
+    }
+}
+
+/// Keeps a call under way until its answer is sent. The HTTP library drops a body before it has sent the last bytes.
+fn until_sent(body: Body, call: Arc<Call>) -> Body {
+    struct Unsent(
+        Bytes,
+        #[expect(dead_code, reason = "it is only held")] Arc<Call>,
+    );
+    impl AsRef<[u8]> for Unsent {
+        fn as_ref(&self) -> &[u8] {
+            &self.0
+        }
+    }
+    Body::new(body.map_frame(move |frame| {
+        frame.map_data(|bytes| Bytes::from_owner(Unsent(bytes, Arc::clone(&call))))
+    }))
+}
+
+/// Returns whether a request is a call of gRPC. gRPC-Web is another protocol.
+pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
+    let content_type = request.headers().get(header::CONTENT_TYPE);
+    let variant = content_type.and_then(|it| it.as_bytes().strip_prefix(b"application/grpc"));
+    (request.version(), request.method()) == (Version::HTTP_2, &Method::POST)
+        && matches!(variant, Some([] | [b'+' | b';', ..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::time::{pause, timeout};
+
+    use super::*;
+    use crate::port::connections::{FIRST_REQUEST_TIMEOUT, let_in, places};
+
+    /// The first bytes of an HTTP/2 connection, with settings that change nothing.
+    const HTTP_2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+    /// Returns whether a client is cut off within twice its time, after it has sent `bytes` and has heard `heard_bytes` bytes.
+    async fn is_cut_off(bytes: &[u8], heard_bytes: usize) -> bool {
+        let port = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
+        let address = port.local_addr().expect("it is bound");
+        let mut theirs = TcpStream::connect(address).await.expect("it listens");
+        theirs.write_all(bytes).await.expect("it is sent");
+        let client = let_in(port, None, places(100)).next().await;
+        let client = client.expect("somebody came");
+        let served = tokio::spawn(serve_client(client, Router::new(), None, <_>::default()));
+        let heard = theirs.read_exact(&mut vec![0; heard_bytes]).await;
+        heard.expect("it is answered");
+        pause();
+        timeout(2 * FIRST_REQUEST_TIMEOUT, served).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn whoever_never_ends_its_first_request_loses_its_place() {
+        assert!(is_cut_off(b"GET /hea", 0).await);
+    }
+
+    #[tokio::test]
+    async fn whoever_begins_http_2_and_asks_nothing_loses_its_place() {
+        assert!(is_cut_off(HTTP_2, 1).await);
+    }
+
+    #[tokio::test]
+    async fn whoever_was_answered_may_be_silent() {
+        assert!(!is_cut_off(b"GET / HTTP/1.1\r\nHost: test\r\n\r\n", 1).await);
+    }
+}

@@ -1,0 +1,72 @@
+//! The ends of the messages in the body of a request.
+
+use tonic::Status;
+
+use crate::status::{message_too_large, refused};
+use crate::store::Refusal;
+
+/// A message of gRPC begins with a flag and its length.
+pub(crate) const GRPC_HEADER_BYTES: usize = 5;
+/// Text takes more room than the message that it stands for: bytes become a third longer in base64.
+const TEXT_FACTOR: usize = 2;
+
+/// The kind of the messages in a body.
+pub(crate) enum Framing {
+    Grpc,
+    /// JSON objects, one after the other.
+    Json(Json),
+}
+
+impl Framing {
+    /// Returns the end of the first message in `bytes`, if it is complete. The caller then removes that message.
+    ///
+    /// # Errors
+    /// If the message has more than `bytes_max` bytes, in etcd's words.
+    pub fn find_end(&mut self, bytes: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
+        match self {
+            Self::Grpc => grpc_end(bytes, bytes_max),
+            Self::Json(json) => json.find_end(bytes, TEXT_FACTOR * bytes_max),
+        }
+    }
+}
+
+fn grpc_end(bytes: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
+    let Some([_flag, length @ ..]) = bytes.first_chunk::<GRPC_HEADER_BYTES>() else {
+        return Ok(None);
+    };
+    let length = u32::from_be_bytes(*length) as usize;
+    if length > bytes_max {
+        return Err(message_too_large(length, bytes_max));
+    }
+    Ok(Some(GRPC_HEADER_BYTES + length).filter(|end| *end <= bytes.len()))
+}
+
+/// The state of the search for the end of a JSON object.
+#[derive(Default)]
+pub(crate) struct Json {
+    /// The bytes that were searched already.
+    seen: usize,
+    depth: usize,
+    in_string: bool,
+    is_escaped: bool,
+}
+
+impl Json {
+    fn find_end(&mut self, text: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
+        while let Some(byte) = text.get(self.seen) {
+            self.seen += 1;
+            match byte {
+                _ if self.seen > bytes_max => return Err(refused(Refusal::TooLarge)),
+                _ if self.is_escaped => self.is_escaped = false,
+                b'\\' => self.is_escaped = self.in_string,
+                b'"' => self.in_string = !self.in_string,
+                _ if self.in_string => {}
+                b'{' => self.depth += 1,
+                b'}' if self.depth > 1 => self.depth -= 1,
+                b'}' => return Ok(Some(std::mem::take(self).seen)),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+}

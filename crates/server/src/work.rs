@@ -1,0 +1,217 @@
+//! Work that may take long. It runs beside the threads that answer clients, on a bounded number of threads. It waits for its turn in a
+//! queue, and leaves that queue when its caller does.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tonic::Status;
+
+use crate::status::{refused, stopped, too_many_requests};
+use crate::store::Refusal;
+
+/// The most short reads at once. They mostly wait for the disk.
+const SHORT_READS_MAX: usize = 64;
+/// The most bytes of large requests that wait to be decoded.
+const LARGE_BYTES_MAX: usize = 128 << 20;
+
+/// The queues of a server, one for each kind of work. So a flood of one kind delays no other kind.
+pub struct Work {
+    /// The checks and hashes of passwords.
+    pub passwords: Queue,
+    /// The commands that walk through many keys. All later commands wait while one is applied, so they go one by one.
+    pub long_commands: Queue,
+    long_reads: Queue,
+    large_requests: Queue,
+    large_bytes: Semaphore,
+}
+
+impl Default for Work {
+    fn default() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, |count| count.get());
+        let half = (cores / 2).max(1);
+        Self {
+            passwords: Queue::new(half),
+            long_commands: Queue::new(1),
+            long_reads: Queue::new(half.max(2)),
+            large_requests: Queue::new(half),
+            large_bytes: Semaphore::new(LARGE_BYTES_MAX),
+        }
+    }
+}
+
+impl Work {
+    /// Reads from the store. A short read never waits for long ones.
+    ///
+    /// # Errors
+    /// Those of the read, in etcd's words.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        origin: Origin,
+        is_long: bool,
+        read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Status> {
+        match is_long {
+            true => self.long_reads.run(origin, read).await?.map_err(refused),
+            false => offload(read).await,
+        }
+    }
+
+    /// Decodes a request of `bytes` bytes that takes long to decode.
+    ///
+    /// # Errors
+    /// If too many such requests wait, or the server stops.
+    pub async fn decode<T: Send + 'static>(
+        &self,
+        origin: Origin,
+        bytes: usize,
+        decode: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let memory = self.large_bytes.try_acquire_many(bytes);
+        let _memory = memory.map_err(|_| too_many_requests())?;
+        self.large_requests.run(origin, decode).await
+    }
+}
+
+/// Runs a short read on another thread, so that a slow disk holds up no other requests.
+///
+/// # Errors
+/// Those of the read, in etcd's words.
+pub async fn offload<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+) -> Result<T, Status> {
+    static TURNS: Semaphore = Semaphore::const_new(SHORT_READS_MAX);
+    let turn = TURNS.acquire().await.expect("nobody closes it");
+    on_thread(turn, read).await?.map_err(refused)
+}
+
+/// The thread keeps the turn, since it goes on if the caller leaves.
+async fn on_thread<T: Send + 'static>(
+    turn: impl Send + 'static,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let done = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        work()
+    });
+    done.await.map_err(|_| stopped())
+}
+
+/// The client that asks for work. The default stands for the server itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Origin {
+    /// The client's address. A socket in the file system has none.
+    pub address: Option<IpAddr>,
+    /// The number of its connection, from 1.
+    pub connection: u64,
+}
+
+/// A fair queue: addresses take turns, and so do the connections of one address.
+pub struct Queue {
+    turns: Arc<Semaphore>,
+    /// The lines before the queue. Only the first caller of each line goes on.
+    lines: Mutex<HashMap<Line, Weak<tokio::sync::Mutex<()>>>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum Line {
+    Connection(u64),
+    Address(Option<IpAddr>),
+}
+
+impl Queue {
+    /// Creates a queue that gives `turns` turns at once.
+    pub fn new(turns: usize) -> Self {
+        Self {
+            turns: Arc::new(Semaphore::new(turns)),
+            lines: Mutex::default(),
+        }
+    }
+
+    /// Waits for a turn, and does the work on another thread.
+    ///
+    /// # Errors
+    /// If the server stops.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        origin: Origin,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        on_thread(self.turn(origin).await, work).await
+    }
+
+    /// Waits for a turn. The turn ends when it is dropped.
+    pub async fn turn(&self, origin: Origin) -> OwnedSemaphorePermit {
+        let _connection = self.first_of(Line::Connection(origin.connection)).await;
+        let _address = self.first_of(Line::Address(origin.address)).await;
+        let turn = Arc::clone(&self.turns).acquire_owned().await;
+        turn.expect("nobody closes it")
+    }
+
+    fn first_of(&self, line: Line) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
+        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        if lines.len() == lines.capacity() {
+            lines.retain(|_, line| line.strong_count() > 0);
+        }
+        let known = lines.entry(line).or_default();
+        let line = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&line);
+        line.lock_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    fn origin(address: u8, connection: u64) -> Origin {
+        Origin {
+            address: Some([10, 0, 0, address].into()),
+            connection,
+        }
+    }
+
+    /// Lets these clients queue in this order, and returns how many of them get a turn before the last one.
+    async fn before_the_last(origins: Vec<Origin>) -> usize {
+        let (queue, order) = (Queue::new(1), Mutex::new(Vec::new()));
+        let last = origins.len() - 1;
+        let (queue, order) = (&queue, &order);
+        let clients = origins.into_iter().enumerate();
+        join_all(clients.map(|(number, origin)| async move {
+            let _turn = queue.turn(origin).await;
+            order.lock().unwrap().push(number);
+            tokio::task::yield_now().await;
+        }))
+        .await;
+        let order = order.lock().unwrap();
+        order.iter().position(|it| *it == last).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_connection_with_many_requests_lets_other_connections_pass() {
+        let origins = [vec![origin(1, 1); 20], vec![origin(1, 2)]].concat();
+        assert!(before_the_last(origins).await <= 3);
+    }
+
+    #[tokio::test]
+    async fn an_address_with_many_connections_lets_other_addresses_pass() {
+        let origins = (1..=20).map(|connection| origin(1, connection));
+        assert!(before_the_last(origins.chain([origin(2, 21)]).collect()).await <= 3);
+    }
+
+    #[tokio::test]
+    async fn work_whose_caller_has_left_is_never_begun() {
+        let queue = Queue::new(1);
+        let (begun, has_begun) = std::sync::mpsc::channel();
+        let turn = queue.turn(origin(1, 1)).await;
+        let left = queue.run(origin(1, 2), move || begun.send(()));
+        assert!(left.now_or_never().is_none());
+        drop(turn);
+        has_begun.recv().expect_err("the work was dropped");
+    }
+}

@@ -1,0 +1,193 @@
+//! Clients that send what no honest one does, and a cluster with users for them.
+
+#![allow(dead_code)] // each test uses its part
+
+use std::convert::Infallible;
+
+use axum::body::Body as Streamed;
+use axum::http;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
+use http_body_util::BodyExt;
+use little_raft_api::authpb::Permission;
+use little_raft_api::authpb::permission::Type;
+use little_raft_api::etcdserverpb::auth_client::AuthClient;
+use little_raft_api::etcdserverpb::kv_client::KvClient;
+use little_raft_api::etcdserverpb::request_op::Request as Op;
+use little_raft_api::etcdserverpb::*;
+use prost::Message;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
+pub const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+pub const PUT: &str = "/etcdserverpb.KV/Put";
+pub const TXN: &str = "/etcdserverpb.KV/Txn";
+pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
+
+/// The first bytes of an HTTP/2 connection, with settings that change nothing.
+pub const HTTP_2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+/// The password of all users.
+pub const PASSWORD: &str = "secret";
+
+/// Adds the users root, `reader`, who may read the keys that begin with `k`, and `guest`, who may do nothing. Then rights count.
+pub async fn add_users(channel: &Channel) {
+    let mut auth = AuthClient::new(channel.clone());
+    for name in ["root", "reader", "guest"] {
+        let user = AuthUserAddRequest {
+            name: name.into(),
+            password: PASSWORD.into(),
+            ..AuthUserAddRequest::default()
+        };
+        auth.user_add(user).await.expect("it is new");
+        let role = AuthRoleAddRequest { name: name.into() };
+        auth.role_add(role).await.expect("it is new");
+        let (user, role) = (name.into(), name.into());
+        let granted = auth.user_grant_role(AuthUserGrantRoleRequest { user, role });
+        granted.await.expect("both exist");
+    }
+    let perm = Some(Permission {
+        perm_type: Type::Read.into(),
+        key: "k".into(),
+        range_end: "l".into(),
+    });
+    let name = "reader".into();
+    let granted = auth.role_grant_permission(AuthRoleGrantPermissionRequest { name, perm });
+    granted.await.expect("it exists");
+    let enabled = auth.auth_enable(AuthEnableRequest {}).await;
+    enabled.expect("root exists");
+}
+
+/// Returns a user's token.
+pub async fn log_in(channel: &Channel, name: &str) -> String {
+    let login = login(name, PASSWORD);
+    let answer = AuthClient::new(channel.clone()).authenticate(login).await;
+    answer.expect("the password is right").into_inner().token
+}
+
+pub fn login(name: &str, password: &str) -> AuthenticateRequest {
+    let (name, password) = (name.into(), password.into());
+    AuthenticateRequest { name, password }
+}
+
+pub fn with_token<T>(token: &str, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    let token = token.parse().expect("it is text");
+    request.metadata_mut().insert("token", token);
+    request
+}
+
+fn op(request: Op) -> RequestOp {
+    let request = Some(request);
+    RequestOp { request }
+}
+
+pub fn txn(success: Vec<RequestOp>) -> TxnRequest {
+    TxnRequest {
+        success,
+        ..TxnRequest::default()
+    }
+}
+
+/// Puts about `count` keys that begin with `k`.
+pub async fn fill(channel: &Channel, count: usize) {
+    let put = |number| {
+        op(Op::RequestPut(PutRequest {
+            key: format!("k{number}").into(),
+            ..PutRequest::default()
+        }))
+    };
+    for first in (0..count).step_by(128) {
+        let puts = txn((first..first + 128).map(put).collect());
+        let put = KvClient::new(channel.clone()).txn(puts).await;
+        put.expect("there is room");
+    }
+}
+
+/// Returns a transaction with `width` ranges, nested `depth` times with as many copies each time. Each range walks through all keys
+/// that begin with `k`, and returns none.
+pub fn nested(width: usize, depth: usize) -> TxnRequest {
+    let inner = match depth {
+        0 => Op::RequestRange(RangeRequest {
+            key: "k".into(),
+            range_end: "l".into(),
+            min_mod_revision: 1 << 20,
+            ..RangeRequest::default()
+        }),
+        _ => Op::RequestTxn(nested(width, depth - 1)),
+    };
+    txn(vec![op(inner); width])
+}
+
+/// Returns a message as gRPC sends it.
+pub fn framed(message: &impl Message) -> Bytes {
+    let length = (message.encoded_len() as u32).to_be_bytes();
+    [&[0], &length[..], &message.encode_to_vec()]
+        .concat()
+        .into()
+}
+
+/// Returns a message of almost 2 MB without its last byte.
+pub fn unfinished() -> Bytes {
+    let whole = framed(&PutRequest {
+        value: vec![0; 2_000_000].into(),
+        ..PutRequest::default()
+    });
+    whole.slice(..whole.len() - 1)
+}
+
+/// Returns these parts, and then neither more nor an end.
+pub fn never_ending(part: Bytes) -> impl Stream<Item = Bytes> {
+    stream::iter([part]).chain(stream::pending())
+}
+
+/// Calls a method, and sends each of `parts` in frames of its own. An empty `token` stands for none. Returns the body of the answer.
+pub async fn call(
+    mut channel: Channel,
+    path: &str,
+    token: &str,
+    parts: impl Stream<Item = Bytes> + Send + 'static,
+) -> Result<Body, Status> {
+    let body = Body::new(Streamed::from_stream(parts.map(Ok::<_, Infallible>)));
+    let request = http::Request::post(path)
+        .header("content-type", "application/grpc")
+        .header("token", token)
+        .body(body);
+    let lost = |error| Status::unavailable(format!("{error:?}"));
+    let ready = std::future::poll_fn(|context| channel.poll_ready(context));
+    ready.await.map_err(lost)?;
+    let answer = channel.call(request.expect("it is valid")).await;
+    let answer = answer.map_err(lost)?;
+    match Status::from_header_map(answer.headers()) {
+        Some(refusal) => Err(refusal),
+        None => Ok(answer.into_body()),
+    }
+}
+
+/// Reads an answer to its end, and returns the number of its messages.
+pub async fn count_messages(answer: Body) -> Result<usize, Status> {
+    let (bytes, mut count) = (answer.collect().await?.to_bytes(), 0);
+    let mut rest = &bytes[..];
+    while let Some(([_flag, length @ ..], behind)) = rest.split_first_chunk::<5>() {
+        rest = &behind[u32::from_be_bytes(*length) as usize..];
+        count += 1;
+    }
+    Ok(count)
+}
+
+/// Returns the requests of a client that begins one watch and ends it as jetcd does.
+pub fn watch_and_cancel() -> [Bytes; 2] {
+    use watch_request::RequestUnion::{CancelRequest, CreateRequest};
+
+    let create = CreateRequest(WatchCreateRequest {
+        key: "key".into(),
+        ..WatchCreateRequest::default()
+    });
+    let cancel = CancelRequest(WatchCancelRequest { watch_id: 0 });
+    [create, cancel].map(|request| {
+        let request_union = Some(request);
+        framed(&WatchRequest { request_union })
+    })
+}

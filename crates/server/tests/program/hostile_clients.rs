@@ -1,0 +1,289 @@
+//! One client can't take what others need. These tests count threads, memory, files and processor time; `floods` measures the delays.
+
+#![cfg(target_os = "linux")]
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::stream::{self, FuturesUnordered, StreamExt};
+use little_raft_api::etcdserverpb::kv_client::KvClient;
+use little_raft_api::etcdserverpb::lease_client::LeaseClient;
+use little_raft_api::etcdserverpb::{
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
+};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tonic::Code;
+use tonic::transport::Channel;
+
+use crate::bound::block_on;
+use crate::common::{Server, free_port, http};
+use crate::hostile::*;
+
+/// Returns the number of the server's threads (`task`) or open files (`fd`).
+fn count(server: &Server, what: &str) -> usize {
+    let all = fs::read_dir(format!("/proc/{}/{what}", server.child.id()));
+    all.expect("it runs").count()
+}
+
+/// Returns the processor time that the server has used itself, in whole seconds.
+fn seconds(server: &Server) -> u64 {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", server.child.id()));
+    let stat = stat.expect("it runs");
+    let ticks = stat.split(' ').nth(13).expect("it is listed");
+    ticks.parse::<u64>().expect("it is a number") / 100
+}
+
+async fn with_users(server: &Server) -> Channel {
+    let channel = server.channel().await;
+    add_users(&channel).await;
+    channel
+}
+
+#[test]
+fn p82_wrong_passwords_take_few_threads_and_let_other_logins_pass() {
+    let server = Server::ours();
+    block_on(async {
+        with_users(&server).await;
+        let (hostile, threads) = (server.channel().await, count(&server, "task"));
+        let wrong = framed(&login("root", "wrong"));
+        let guess = |_| {
+            call(
+                hostile.clone(),
+                AUTHENTICATE,
+                "",
+                stream::iter([wrong.clone()]),
+            )
+        };
+        let mut guesses: FuturesUnordered<_> = (0..900).map(guess).collect();
+        let first = guesses.next().await.expect("there are many");
+        assert_eq!(
+            first.expect_err("it is wrong").code(),
+            Code::InvalidArgument
+        );
+
+        log_in(&server.channel().await, "root").await;
+        let cores = std::thread::available_parallelism().expect("it is known");
+        assert!(count(&server, "task") <= threads + cores.get() + 2);
+        // All guesses together would take a minute.
+        assert!(seconds(&server) < 20);
+    });
+}
+
+#[test]
+fn unfinished_messages_of_a_user_take_bounded_memory() {
+    const CALLS: usize = 500;
+    let server = Server::ours();
+    block_on(async {
+        let (channel, message) = (server.channel().await, unfinished());
+        let before = server.memory();
+        let put = |_| call(channel.clone(), PUT, "", never_ending(message.clone()));
+        let mut puts: FuturesUnordered<_> = (0..CALLS).map(put).collect();
+        // 128 MiB have room for 67 of them.
+        for _ in 0..CALLS - 70 {
+            let refused = puts.next().await.expect("there are more");
+            let refused = refused.expect_err("it has no end");
+            assert_eq!(refused.message(), "etcdserver: too many requests");
+        }
+        let taken = (server.memory() - before) >> 20;
+        assert!(taken < 600, "{taken} MiB");
+    });
+}
+
+#[test]
+fn without_a_login_only_small_messages_are_read() {
+    let server = Server::ours();
+    block_on(async {
+        with_users(&server).await;
+        let channel = server.channel().await;
+        let large = framed(&login("root", &"x".repeat(20_000)));
+        let send = || {
+            call(
+                channel.clone(),
+                AUTHENTICATE,
+                "",
+                stream::iter([large.clone()]),
+            )
+        };
+        let refused = send().await.expect_err("it is too large");
+        assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+
+        // The gateway asks for a user before it reads a text.
+        let mut text = TcpStream::connect(server.address()).expect("it listens");
+        let head = b"POST /v3/kv/put HTTP/1.1\r\nHost: test\r\nContent-Length: 2000000\r\n\r\n{";
+        text.write_all(head).expect("it is sent");
+        let limited = text.set_read_timeout(Some(Duration::from_secs(20)));
+        limited.expect("it can be set");
+        let mut status = String::new();
+        let read = BufReader::new(text).read_line(&mut status);
+        read.expect("it is answered");
+        assert!(status.starts_with("HTTP/1.1 400"), "{status}");
+
+        // A large message may be the first one of a connection, if it comes with a token.
+        let token = log_in(&server.channel().await, "root").await;
+        let put = PutRequest {
+            key: "key".into(),
+            value: vec![0; 1 << 20].into(),
+            ..PutRequest::default()
+        };
+        let put = server.kv().await.put(with_token(&token, put)).await;
+        put.expect("a user may send that much");
+    });
+}
+
+#[test]
+fn a_connection_with_thousands_of_calls_and_no_login_is_closed() {
+    let server = Server::ours();
+    block_on(async {
+        with_users(&server).await;
+        let channel = server.channel().await;
+        let watch = async |_| {
+            let answer = call(channel.clone(), WATCH, "", stream::pending()).await;
+            count_messages(answer?).await
+        };
+        let mut watches: FuturesUnordered<_> = (0..2000).map(watch).collect();
+        let ended = watches.next().await.expect("there are many");
+        ended.expect_err("its connection is gone");
+    });
+}
+
+#[test]
+fn p82_a_nested_transaction_costs_little_with_rights_and_without() {
+    // Requests get two election timeouts, and a busy machine needs that.
+    let server = Server::ours_with(&["--election-timeout", "20000"]);
+    block_on(async {
+        let channel = server.channel().await;
+        fill(&channel, 5000).await;
+        add_users(&channel).await;
+        let before = seconds(&server);
+        for (user, reason) in [("guest", "permission denied"), ("reader", "too many keys")] {
+            let request = with_token(&log_in(&channel, user).await, nested(36, 2));
+            let refused = KvClient::new(channel.clone()).txn(request).await;
+            let refused = refused.expect_err("it asks for too much");
+            assert!(refused.message().contains(reason), "{refused}");
+        }
+        // To walk through all of its ranges would take a minute.
+        let seconds = seconds(&server) - before;
+        assert!(seconds < 15, "{seconds} s");
+    });
+}
+
+#[test]
+fn a_write_without_the_right_to_it_never_enters_the_log() {
+    let server = Server::ours();
+    block_on(async {
+        let channel = with_users(&server).await;
+        let token = log_in(&channel, "guest").await;
+        let proposals = || {
+            let page = http(server.address(), "/metrics");
+            let name = "etcd_server_proposals_committed_total ";
+            let line = page.lines().find_map(|line| line.strip_prefix(name));
+            line.expect("it is listed")
+                .parse::<u64>()
+                .expect("a number")
+        };
+        let before = proposals();
+        for _ in 0..50 {
+            let put = PutRequest {
+                key: "key".into(),
+                ..PutRequest::default()
+            };
+            let put = KvClient::new(channel.clone())
+                .put(with_token(&token, put))
+                .await;
+            assert_eq!(
+                put.expect_err("it has no right").code(),
+                Code::PermissionDenied
+            );
+        }
+        // The replica itself proposes something now and then.
+        assert!(proposals() - before < 25);
+    });
+}
+
+#[test]
+fn leases_count_in_the_quota() {
+    let server = Server::ours_with(&["--quota-backend-bytes", "40000"]);
+    block_on(async {
+        let leases = LeaseClient::new(server.channel().await);
+        let grant = async |id| {
+            let request = LeaseGrantRequest { id, ttl: 3600 };
+            leases.clone().lease_grant(request).await
+        };
+        for id in 1..=100 {
+            grant(id).await.expect("there is room");
+        }
+        let refused = grant(101).await.expect_err("the quota is used up");
+        assert!(refused.message().contains("space exceeded"), "{refused}");
+        let revoked = leases
+            .clone()
+            .lease_revoke(LeaseRevokeRequest { id: 1 })
+            .await;
+        revoked.expect("it makes room");
+        grant(101).await.expect("there is room again");
+    });
+}
+
+#[test]
+fn open_pages_take_one_file_each_and_are_bounded() {
+    let page = format!("127.0.0.1:{}", free_port());
+    let server = Server::ours_with(&["--listen-page-urls", &format!("http://{page}")]);
+    block_on(async { fill(&server.channel().await, 1).await });
+    let open = |_| {
+        let mut stream = TcpStream::connect(&page).expect("it listens");
+        let sent = stream.write_all(b"GET /frames HTTP/1.0\r\n\r\n");
+        sent.expect("it is sent");
+        let (mut stream, mut status) = (BufReader::new(stream), String::new());
+        stream.read_line(&mut status).expect("it is answered");
+        (status.contains(" 200 "), stream)
+    };
+    let before = count(&server, "fd");
+    let pages: Vec<_> = (0..100).map(open).collect();
+    assert!(count(&server, "fd") - before < 100);
+    assert_eq!(pages.iter().filter(|(is_shown, _)| *is_shown).count(), 64);
+}
+
+/// jetcd cancels its watch, sends the end of its requests, and waits for the end of the answers.
+#[test]
+fn a_stream_ends_with_its_last_request_and_its_last_watch() {
+    let server = Server::ours();
+    block_on(async {
+        let requests = stream::iter(watch_and_cancel());
+        let answer = call(server.channel().await, WATCH, "", requests).await;
+        let answers = count_messages(answer.expect("it is opened"));
+        let answers = timeout(Duration::from_secs(20), answers).await;
+        assert_eq!(answers.expect("it ends").expect("it ends well"), 2);
+    });
+}
+
+#[test]
+fn a_client_whose_small_messages_pile_up_gets_all_answers() {
+    const MESSAGES: usize = 60_000;
+    let server = Server::ours();
+    block_on(async {
+        server.channel().await;
+        let endpoint = Channel::from_shared(server.client_url.clone()).expect("it is a URL");
+        let channel = endpoint
+            .initial_stream_window_size(16 << 10)
+            .connect()
+            .await;
+        let channel = channel.expect("it listens");
+        let renew = async |_| {
+            let (sent, are_sent) = oneshot::channel::<()>();
+            let renewals = stream::repeat(framed(&LeaseKeepAliveRequest { id: 1 }));
+            let end = stream::once(async { drop(sent) }).filter_map(async |()| None);
+            let renewals = renewals.take(MESSAGES).chain(end);
+            let answer = call(channel.clone(), KEEP_ALIVE, "", renewals).await;
+            are_sent.await.expect_err("it is only dropped");
+            answer
+        };
+        // The answers to the second stream wait until those to the first one are read.
+        for answer in join_all((0..2).map(renew)).await {
+            let answers = count_messages(answer.expect("it is opened")).await;
+            assert_eq!(answers.expect("it isn't cut off"), MESSAGES);
+        }
+    });
+}
