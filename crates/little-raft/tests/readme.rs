@@ -260,6 +260,15 @@ fn sources(folder: &Path, end: &str, text: &mut String) {
     }
 }
 
+/// Returns the Rust code of all crates and apps.
+fn all_code() -> String {
+    let mut code = String::new();
+    for folder in ["crates", "apps/group", "apps/jobs", "apps/logs", "apps/sql"] {
+        sources(&root().join(folder), ".rs", &mut code);
+    }
+    code
+}
+
 /// Returns whether a scenario of the core or a function has this name.
 fn is_test(name: &str, code: &str) -> bool {
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/tests/scenarios");
@@ -269,10 +278,8 @@ fn is_test(name: &str, code: &str) -> bool {
 /// The last column of the tables names tests and scenarios of the core, and describes the checks of the simulator.
 #[test]
 fn what_is_named_as_proof_exists() {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut code = String::new();
-    sources(&crates, ".rs", &mut code);
-    let proof = read("docs/proof.md") + &read("docs/guarantees.md");
+    let code = all_code();
+    let proof = read("docs/proof.md") + &read("docs/guarantees.md") + &read("SECURITY.md");
     let cells = proof
         .lines()
         .filter(|line| line.starts_with('|'))
@@ -291,9 +298,7 @@ fn what_is_named_as_proof_exists() {
 /// of the simulator follow after a semicolon.
 #[test]
 fn every_fixed_bug_has_its_test() {
-    let mut code = String::new();
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    sources(&crates, ".rs", &mut code);
+    let code = all_code();
     let page = read("CHANGELOG.md");
     let (_, fixed) = page
         .split_once("### Fixed before the first release")
@@ -322,9 +327,7 @@ fn every_fixed_bug_has_its_test() {
 /// not exist.
 #[test]
 fn every_pitfall_has_its_tests() {
-    let mut code = String::new();
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    sources(&crates, ".rs", &mut code);
+    let code = all_code();
     let page = read("docs/pitfalls.md");
     for number in (1..=60).chain([65]) {
         let begin = format!("| P{number:02} |");
@@ -348,9 +351,7 @@ fn every_pitfall_has_its_tests() {
 /// Each scenario and function with a pitfall's number must be in the row of that pitfall.
 #[test]
 fn every_numbered_test_is_in_its_pitfalls_row() {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut code = String::new();
-    sources(&crates, ".rs", &mut code);
+    let code = all_code();
     let functions = code.split("fn ").skip(1);
     let functions = functions.filter_map(|it| it.split('(').next().map(str::to_owned));
     let scripts = fs::read_dir(crates.join("core/tests/scenarios")).expect("the folder of scripts");

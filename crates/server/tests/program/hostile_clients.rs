@@ -205,6 +205,28 @@ fn a_write_without_the_right_to_it_never_enters_the_log() {
 }
 
 #[test]
+fn the_open_pages_name_no_key_and_no_user() {
+    let server = Server::ours();
+    block_on(async {
+        let channel = with_users(&server).await;
+        let put = PutRequest {
+            key: "hidden-key".into(),
+            ..PutRequest::default()
+        };
+        let put = with_token(&log_in(&channel, "root").await, put);
+        KvClient::new(channel).put(put).await.expect("root may");
+    });
+    for path in ["/health", "/version", "/metrics", "/debug/vars"] {
+        let page = http(server.address(), path);
+        assert!(page.starts_with("HTTP/1.1 200"), "{page}");
+        assert!(
+            !page.contains("hidden-key") && !page.contains("guest"),
+            "{page}"
+        );
+    }
+}
+
+#[test]
 fn leases_count_in_the_quota() {
     let server = Server::ours_with(&["--quota-backend-bytes", "40000"]);
     block_on(async {

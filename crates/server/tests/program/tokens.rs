@@ -77,15 +77,31 @@ fn forged(genuine: &str, algorithm: Algorithm, key: &EncodingKey) -> String {
     encode(&header, &claims, key).expect("it can be signed")
 }
 
+/// Returns the bytes of a backup.
+fn backup(server: &Server) -> Vec<u8> {
+    let backup = server.folder.0.join("backup");
+    let save = [ROOT, "snapshot", "save", &backup.to_string_lossy()];
+    soon(&server.client_url, &save);
+    fs::read(backup).expect("it was saved")
+}
+
+#[test]
+fn a_backup_shows_data_and_hashes_but_no_password() {
+    let server = Server::ours_with(&CHEAP_PASSWORDS);
+    soon(&server.client_url, &["put", "a-key", "its-value"]);
+    enable_users(&server);
+    let backup = backup(&server);
+    let backup = String::from_utf8_lossy(&backup);
+    let shown = ["a-key", "its-value", "root", "$2b$", "secret"].map(|it| backup.contains(it));
+    assert_eq!(shown, [true, true, true, true, false]);
+}
+
 #[test]
 fn nothing_in_a_backup_signs_a_token() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
     enable_users(&server);
     let genuine = log_in(&server);
-    let backup = server.folder.0.join("backup");
-    let save = [ROOT, "snapshot", "save", &backup.to_string_lossy()];
-    soon(&server.client_url, &save);
-    let backup = fs::read(backup).expect("it was saved");
+    let backup = backup(&server);
     let (signed, signature) = genuine.rsplit_once('.').expect("it is signed");
     for bytes in backup.windows(32) {
         for (algorithm, key) in keys_of(bytes) {
