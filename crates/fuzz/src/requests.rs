@@ -25,6 +25,7 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Kind> {
             id: number(u)?,
             name: u.arbitrary()?,
             client_urls: list(u, |u| u.arbitrary())?,
+            token_key: None,
         }),
         3 => Kind::RaiseRevision(RaiseRevision { by: number(u)? }),
         4..=6 => Kind::Txn(txn(u)?),
