@@ -354,7 +354,8 @@ fn every_numbered_test_is_in_its_pitfalls_row() {
     let code = all_code();
     let functions = code.split("fn ").skip(1);
     let functions = functions.filter_map(|it| it.split('(').next().map(str::to_owned));
-    let scripts = fs::read_dir(crates.join("core/tests/scenarios")).expect("the folder of scripts");
+    let scripts =
+        fs::read_dir(root().join("crates/core/tests/scenarios")).expect("the folder of scripts");
     let scripts = scripts.map(|script| {
         let path = script.expect("it can be read").path();
         path.file_stem().expect("a name").to_string_lossy().into()
