@@ -356,6 +356,7 @@ impl Config {
 /// Returns the certificates for a peer URL that asks for TLS.
 fn peer_tls(listens: &str, args: &ServeArgs) -> Result<Option<Tls>, ConfigError> {
     let flag = "--listen-peer-urls";
+    args.peer_certificates.check()?;
     match (parse(flag, listens)?.is_tls, args.peer_certificates.tls()) {
         (true, None) => Err(ConfigError::NoCertificate {
             flag,

@@ -1,5 +1,6 @@
 //! The Auth service: users, their roles, and the roles' rights.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use little_raft_api::authpb::Permission;
 use little_raft_api::authpb::permission::Type;
@@ -93,7 +94,10 @@ impl Auth for Api {
         let origin = Connection::of(request.extensions()).origin;
         let changed = request.get_mut();
         let password = std::mem::take(&mut changed.password);
-        changed.hashed_password = self.hashed(origin, password).await?;
+        changed.hashed_password = match password.is_empty() {
+            true => given_hash(&changed.hashed_password)?,
+            false => self.hashed(origin, password).await?,
+        };
         let header = self.manage(request, Kind::ChangePassword).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
     }
@@ -219,6 +223,8 @@ impl Auth for Api {
     }
 }
 
+/// bcrypt ignores further bytes of a password.
+const PASSWORD_BYTES_MAX: usize = 72;
 /// The hash of a password that nobody has.
 const NOBODYS_HASH: &str = "$2b$10$CCCCCCCCCCCCCCCCCCCCC.mCQOkz4YgPIL04W6k.EvFi2dHVhh5US";
 
@@ -267,11 +273,21 @@ impl Api {
 
     /// Returns the hash of a password. The log and the store never have the password itself.
     async fn hashed(&self, origin: Origin, password: String) -> Result<String, Status> {
+        if password.len() > PASSWORD_BYTES_MAX {
+            return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
+        }
         let cost = self.bcrypt_cost;
         let hash = move || bcrypt::hash(password, cost);
         let hashed = self.work.passwords.run(origin, hash).await?;
         hashed.map_err(|error| Status::internal(error.to_string()))
     }
+}
+
+/// Returns a hash that a client has made itself, and sent in base64. If it is empty, no password is right.
+fn given_hash(encoded: &str) -> Result<String, Status> {
+    let hash = BASE64_STANDARD.decode(encoded).ok();
+    let hash = hash.and_then(|hash| String::from_utf8(hash).ok());
+    hash.ok_or_else(|| Status::invalid_argument("etcdserver: the hashed password is no base64"))
 }
 
 fn everything() -> Permission {

@@ -47,6 +47,11 @@ fn open(path: &str) -> OpenTo {
     }
 }
 
+/// Returns whether a method is for root, and needs a leader. The methods of `Maintenance` are about one member, and also work without a majority.
+pub(super) fn manages_cluster(path: &str) -> bool {
+    open(path) == OpenTo::Root && !path.starts_with("/etcdserverpb.Maintenance/")
+}
+
 /// Returns the caller of a request. It has no name while rights don't count.
 pub fn caller<T>(request: &tonic::Request<T>) -> Caller {
     let caller = request.extensions().get::<Caller>();

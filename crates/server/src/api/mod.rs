@@ -19,6 +19,7 @@ mod measure;
 mod members;
 mod newest;
 mod queue;
+mod quota;
 mod random;
 mod range_stream;
 mod reconfiguration;
@@ -29,6 +30,7 @@ pub mod views;
 mod watch;
 pub mod witness;
 mod witnesses;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,6 +4,7 @@ use axum::http::request::Parts;
 use tonic::Status;
 
 use super::Api;
+use super::callers::manages_cluster;
 use crate::command::Caller;
 
 impl Api {
@@ -18,6 +19,12 @@ impl Api {
             self.engine.catch_up().await?;
             self.note_login(request);
         }
+        let caller = self.identify(request)?;
+        if !manages_cluster(request.uri.path()) {
+            return Ok(caller);
+        }
+        // The caller may have lost its right, and this member may not know that yet.
+        self.engine.barrier().await?;
         self.identify(request)
     }
 }

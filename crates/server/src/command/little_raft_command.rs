@@ -135,7 +135,7 @@ pub struct Lease {
 pub struct User {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// By bcrypt. Empty if the user can only come with a client certificate.
+    /// By bcrypt. Empty if no password is right.
     #[prost(string, tag = "2")]
     pub password_hash: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "3")]
@@ -143,6 +143,9 @@ pub struct User {
     /// The revision of users and roles at which the user was added, or got its password.
     #[prost(uint64, tag = "4")]
     pub since: u64,
+    /// The user was added without a password, and never gets one.
+    #[prost(bool, tag = "5")]
+    pub no_password: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Role {

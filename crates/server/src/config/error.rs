@@ -32,6 +32,12 @@ pub enum ConfigError {
         /// The flags that give one.
         wanted: &'static str,
     },
+    /// An authority is named for members that make their own certificates.
+    #[error(
+        "--peer-trusted-ca-file: with --peer-auto-tls, everybody gets in: give --peer-cert-file and --peer-key-file instead, or \
+         leave out the authority"
+    )]
+    UnusedAuthority,
     /// Some members speak TLS with each other, and some don't.
     #[error(
         "--listen-peer-urls has {listens:?}, and another peer URL is {other:?}: either all members speak TLS with each other, \

@@ -23,7 +23,7 @@ pub struct MemberArgs {
     /// when a data directory is made, like all flags that begin with --initial
     #[arg(long)]
     pub initial_cluster: Option<String>,
-    /// Token that keeps clusters apart: replicas with another token are refused.
+    /// Token that keeps new clusters apart: initial members with another token are refused. It is no secret, and --join needs none.
     #[arg(long, default_value = "etcd-cluster")]
     pub initial_cluster_token: String,
 }

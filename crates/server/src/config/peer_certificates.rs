@@ -10,7 +10,7 @@ use rcgen::{
 };
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 
-use super::AllowedNames;
+use super::{AllowedNames, ConfigError};
 
 /// The certificates for https:// peer URLs.
 #[derive(Args, Clone, Debug)]
@@ -44,7 +44,7 @@ pub struct PeerCertificateArgs {
     /// connection.
     #[arg(long, requires = "peer_cert_file")]
     pub peer_crl_file: Option<PathBuf>,
-    /// Without --peer-cert-file, encrypt https:// peer URLs, and listen to everybody.
+    /// Without --peer-cert-file, encrypt https:// peer URLs, and listen to everybody. --peer-trusted-ca-file is refused then.
     #[arg(
         long,
         default_value_t = false,
@@ -57,6 +57,15 @@ pub struct PeerCertificateArgs {
 }
 
 impl PeerCertificateArgs {
+    /// Checks that no authority is named which would keep nobody out.
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        let is_for_everybody = self.peer_auto_tls && self.peer_cert_file.is_none();
+        match is_for_everybody && self.peer_trusted_ca_file.is_some() {
+            true => Err(ConfigError::UnusedAuthority),
+            false => Ok(()),
+        }
+    }
+
     /// Returns the certificates, or `None` if the flags ask for none.
     pub(super) fn tls(&self) -> Option<Tls> {
         let (own, key) = (&self.peer_cert_file, &self.peer_key_file);

@@ -105,6 +105,12 @@ fn a_port_with_two_names_is_opened_once() {
 }
 
 #[test]
+fn an_authority_that_would_keep_no_peer_out_is_refused() {
+    let refused = config(&["--peer-auto-tls", "--peer-trusted-ca-file=ca.pem"]);
+    assert_eq!(refused.err(), Some(ConfigError::UnusedAuthority));
+}
+
+#[test]
 fn a_comma_too_many_does_no_harm() {
     let config = config(&[
         "--initial-cluster=default=http://localhost:2380/, b=http://h:1,",

@@ -14,6 +14,9 @@ use super::span::span;
 use crate::command::command::Kind;
 use crate::command::{Auth, Role, User};
 
+/// The revision of users and roles rises by this number in a restored cluster. It is more than the changes that a backup can lack.
+const RESTORED_BUMP: u64 = 1_000_000;
+
 impl Execution<'_> {
     /// Changes users, roles or rights. The command must be about them.
     pub(super) fn manage(&mut self, command: Kind) -> Result<(), Refusal> {
@@ -28,6 +31,17 @@ impl Execution<'_> {
 }
 
 impl Auth {
+    /// Ends all tokens of the former cluster, also those that the operator's keys have signed after the backup was made.
+    pub(super) fn end_tokens(&mut self) {
+        if self.users.is_empty() {
+            return;
+        }
+        self.revision += RESTORED_BUMP;
+        for user in &mut self.users {
+            user.since = self.revision;
+        }
+    }
+
     /// Returns whether something has changed. A refused command changes nothing.
     fn manage(&mut self, command: Kind) -> Result<bool, AuthRefusal> {
         match command {
@@ -43,7 +57,9 @@ impl Auth {
             Kind::ChangePassword(request) => {
                 let since = self.revision + 1;
                 let user = self.find_user(&request.name)?;
-                user.password_hash = request.hashed_password;
+                if !user.no_password {
+                    user.password_hash = request.hashed_password;
+                }
                 user.since = since;
             }
             Kind::GrantRole(request) => {
@@ -124,6 +140,7 @@ impl Auth {
             password_hash: request.hashed_password,
             roles: Vec::new(),
             since: self.revision + 1,
+            no_password: request.options.is_some_and(|it| it.no_password),
         };
         self.users.insert(at, user);
         Ok(())

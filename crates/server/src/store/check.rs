@@ -9,6 +9,7 @@ use little_raft_api::etcdserverpb::{
 };
 
 use super::error::Refusal;
+use crate::command::command::Kind;
 
 /// Checks a range request.
 ///
@@ -244,4 +245,23 @@ fn op_cost(op: &RequestOp) -> u64 {
         Some(Request::RequestTxn(txn)) => txn_cost(txn),
         Some(Request::RequestRange(_) | Request::RequestDeleteRange(_)) | None => 0,
     }
+}
+
+/// Returns the keys whose values a command may write again, without having them itself.
+pub fn keys_of_kept_values(command: &Kind) -> Vec<&[u8]> {
+    match command {
+        Kind::Put(put) if put.ignore_value => vec![&put.key],
+        Kind::Txn(txn) => kept_in(txn),
+        _ => Vec::new(),
+    }
+}
+
+fn kept_in(txn: &TxnRequest) -> Vec<&[u8]> {
+    let ops = txn.success.iter().chain(&txn.failure);
+    let kept = ops.flat_map(|op| match &op.request {
+        Some(Request::RequestPut(put)) if put.ignore_value => vec![&put.key[..]],
+        Some(Request::RequestTxn(nested)) => kept_in(nested),
+        _ => Vec::new(),
+    });
+    kept.collect()
 }

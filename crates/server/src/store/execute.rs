@@ -308,6 +308,7 @@ impl Execution<'_> {
         let raised = raised.ok_or(Refusal::FutureRevision)?;
         self.state.revision = raised;
         self.state.compacted = raised;
+        Arc::make_mut(&mut self.state.auth).end_tokens();
         self.state.history = crc32c::crc32c_append(self.state.history, &raised.to_le_bytes());
         Ok(())
     }

@@ -10,7 +10,7 @@ use little_raft_api::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
 
 use super::Reader;
 use super::error::Refusal;
-use super::span::{Edge, span};
+use super::span::{Edge, one_key, span};
 use super::state::State;
 use crate::command::command::Kind;
 use crate::command::{Auth, Caller, Role, User};
@@ -136,7 +136,9 @@ impl Rights<'_> {
 
     /// Checks whether permissions of all types except one cover a range together.
     fn covers(&self, except: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
-        self.leaves_out(except, span(key, range_end), |_| true)
+        // A range without keys needs the right to its first key. Otherwise everybody could fill the log with such requests.
+        let wanted = Some(span(key, range_end)).filter(|it| !it.is_empty());
+        self.leaves_out(except, wanted.unwrap_or_else(|| one_key(key)), |_| true)
     }
 
     /// Checks whether permissions of all types except one cover all keys of a lease. It may have many, so it isn't done one by one.
@@ -155,7 +157,9 @@ impl Rights<'_> {
         let Self::Some(permissions) = self else {
             return Ok(());
         };
-        let permissions = permissions.iter().filter(|it| it.perm_type() != except);
+        // A permission of an unknown type allows nothing.
+        let counts = |it: &&&Permission| Type::try_from(it.perm_type).is_ok_and(|it| it != except);
+        let permissions = permissions.iter().filter(counts);
         let mut spans: Vec<_> = permissions.map(|it| span(&it.key, &it.range_end)).collect();
         spans.sort_by(|a, b| a.start.cmp(&b.start));
         let mut covered = &wanted.start;

@@ -9,6 +9,7 @@ use little_raft_api::etcdserverpb::range_request::SortTarget;
 use little_raft_api::etcdserverpb::request_op::Request;
 use little_raft_api::etcdserverpb::{RangeRequest, TxnRequest};
 
+use super::check::keys_of_kept_values;
 use super::index::KeyRange;
 use super::point::NEVER_COMPACTED;
 use super::{Reader, Shared};
@@ -117,8 +118,11 @@ impl Reader {
         self.shared.has_many_leases()
     }
 
-    /// Returns whether a command takes long to apply.
+    /// Returns whether a command may take long to apply. A small command that keeps values may have to copy megabytes.
     pub fn is_long_command(&self, command: &Kind) -> bool {
+        if !keys_of_kept_values(command).is_empty() {
+            return true;
+        }
         let ranges = match command {
             Kind::Txn(request) => ranges(request),
             Kind::DeleteRange(request) => vec![KeyRange::new(&request.key, &request.range_end)],

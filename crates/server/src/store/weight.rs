@@ -1,4 +1,4 @@
-//! The sizes of answers, before they are read. The index knows them.
+//! The sizes of answers before they are read, and of writes before they are proposed. The index knows them.
 
 use bytes::Bytes;
 use little_raft_api::etcdserverpb::request_op::Request;
@@ -6,6 +6,7 @@ use little_raft_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 
 use super::Reader;
 use super::budget::{Budget, LIMITS};
+use super::check::{keys_of_kept_values, put_cost, txn_cost};
 use super::error::Refusal;
 use super::index::KeyRange;
 use super::point::NEVER_COMPACTED;
@@ -63,6 +64,20 @@ impl Reader {
     pub fn weigh_txn(&self, request: &TxnRequest) -> u64 {
         let bytes = self.weigh_branches(request, &Budget::new(Some(LIMITS)));
         bytes.unwrap_or(LIMITS.bytes).min(LIMITS.bytes)
+    }
+
+    /// Returns the most bytes that a command would add to the store now. A put that keeps its value stores that value again.
+    pub fn cost(&self, command: &Kind) -> u64 {
+        let sent = match command {
+            Kind::Put(request) => put_cost(request),
+            Kind::Txn(request) => txn_cost(request),
+            _ => 0,
+        };
+        let kept = keys_of_kept_values(command).into_iter().filter_map(|key| {
+            let state = self.shared.read();
+            Some(u64::from(state.index.at(key, state.revision)?.bytes))
+        });
+        sent + kept.sum::<u64>()
     }
 
     fn weigh_branches(&self, request: &TxnRequest, budget: &Budget) -> Result<u64, Refusal> {

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use little_raft_api::authpb::permission::Type;
 use little_raft_api::authpb::{Permission, UserAddOptions};
 use little_raft_api::etcdserverpb::auth_client::AuthClient;
@@ -541,6 +542,52 @@ fn who_has_no_password_cant_log_in() {
         let refused = auth.authenticate(login("eve", "")).await;
         let refused = refused.expect_err("there is no right password");
         assert!(refused.message().contains("authentication failed"));
+    });
+}
+
+#[test]
+fn odd_passwords_and_permissions_are_answered_as_by_etcd() {
+    compare(async |channel: Channel| {
+        let (mut auth, mut told) = (AuthClient::new(channel.clone()), Told::default());
+        let (root, _) = prepare(&mut auth, &mut Told::default()).await;
+        let eve = AuthUserAddRequest {
+            options: Some(UserAddOptions { no_password: true }),
+            ..user("eve", "")
+        };
+        told.tell("add", auth.user_add(by(&root, eve)).await);
+        let hash = BASE64_STANDARD.encode(bcrypt::hash("strong", 4).expect("it is short"));
+        let too_long = "x".repeat(73);
+        for (name, password, hashed_password) in [
+            ("ann", "", &hash[..]),
+            ("ann", &too_long, ""),
+            ("ann", "", ""),
+            ("eve", "strong", ""),
+            ("ann", "a", ""),
+        ] {
+            let change = AuthUserChangePasswordRequest {
+                name: name.into(),
+                password: password.into(),
+                hashed_password: hashed_password.into(),
+            };
+            told.tell("change", auth.user_change_password(by(&root, change)).await);
+            for guess in ["", "strong"] {
+                let is_in = auth.authenticate(login(name, guess)).await.is_ok();
+                told.answers.push(format!("{name} with {guess:?}: {is_in}"));
+            }
+        }
+
+        let mut unknown = permit("reader", Type::Read, "m", "");
+        unknown.perm.as_mut().expect("it has one").perm_type = 3;
+        told.tell(
+            "grant",
+            auth.role_grant_permission(by(&root, unknown)).await,
+        );
+        let ann = auth.authenticate(login("ann", "a")).await;
+        let ann = ann.expect("it is right").into_inner().token;
+        let mut kv = KvClient::new(channel);
+        told.tell("unknown type", kv.range(by(&ann, range("m", ""))).await);
+        told.tell("no keys", kv.delete_range(by(&ann, delete("z", "y"))).await);
+        told.answers
     });
 }
 

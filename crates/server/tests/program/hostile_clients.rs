@@ -12,15 +12,16 @@ use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_api::etcdserverpb::lease_client::LeaseClient;
 use little_raft_api::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
+    CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
 };
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::bound::block_on;
-use crate::common::{Server, free_port, http};
+use crate::bound::{BOUND, block_on};
+use crate::common::{Server, calm, free_port, http};
 use crate::hostile::*;
 
 /// Returns the number of the server's threads (`task`) or open files (`fd`).
@@ -246,6 +247,60 @@ fn leases_count_in_the_quota() {
             .await;
         revoked.expect("it makes room");
         grant(101).await.expect("there is room again");
+    });
+}
+
+#[test]
+fn values_that_are_kept_count_in_the_quota() {
+    const QUOTA_MIB: usize = 8;
+    let server = Server::ours_with(&["--quota-backend-bytes", &(QUOTA_MIB << 20).to_string()]);
+    block_on(async {
+        let kv = server.kv().await;
+        let put = async |bytes| {
+            let put = PutRequest {
+                key: "key".into(),
+                value: vec![0; bytes].into(),
+                ignore_value: bytes == 0,
+                ..PutRequest::default()
+            };
+            kv.clone().put(put).await
+        };
+        put(1 << 20).await.expect("there is room");
+        let again = join_all([0; 50].map(put)).await;
+        let stored = 1 + again.iter().filter(|put| put.is_ok()).count();
+        assert_eq!(stored, QUOTA_MIB - 1);
+    });
+}
+
+#[test]
+fn a_member_that_lags_lets_no_former_root_manage_the_cluster() {
+    let three = Server::three();
+    block_on(async {
+        let [near, far] = [three[0].channel().await, three[1].channel().await];
+        fill(&near, 1).await;
+        calm(three.iter().map(Server::client)).await;
+        let status = three[0].client().status(BOUND).await.expect("it answers");
+        let leads = status.leader == status.header.expect("it has one").member_id;
+        // Of two members, one doesn't lead.
+        let (lagging, at_lagging, other) = match leads {
+            true => (&three[1], far, near),
+            false => (&three[0], near, far),
+        };
+        fill(&at_lagging, 1).await;
+        let signal = |signal| kill_process(Pid::from_child(&lagging.child), signal);
+        signal(Signal::STOP).expect("it runs");
+        fill(&other, 5000).await;
+        add_users(&other).await;
+
+        let mut kv = KvClient::new(at_lagging);
+        let compaction = CompactionRequest {
+            revision: 2,
+            physical: false,
+        };
+        let resume = async { signal(Signal::CONT).expect("it runs") };
+        let (compacted, ()) = tokio::join!(biased; kv.compact(compaction), resume);
+        let refused = compacted.expect_err("everybody was root, and nobody is now");
+        assert_eq!(refused.message(), "etcdserver: user name is empty");
     });
 }
 

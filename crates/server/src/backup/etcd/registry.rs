@@ -100,6 +100,7 @@ fn user(entry: Entry) -> io::Result<User> {
         password_hash: stored.password_hash,
         roles: stored.roles,
         since: 0,
+        no_password: stored.options.is_some_and(|it| it.no_password),
     })
 }
 
@@ -128,7 +129,7 @@ pub fn encode(registry: Registry) -> [(&'static str, Bucket); 4] {
         (id.to_be_bytes().to_vec(), stored.encode_to_vec())
     });
     let users = users.into_iter().map(|user| {
-        let no_password = user.password_hash.is_empty();
+        let no_password = user.no_password;
         let stored = StoredUser {
             name: user.name,
             password_hash: user.password_hash,

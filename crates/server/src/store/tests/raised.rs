@@ -7,6 +7,21 @@ fn raise(by: u64) -> Kind {
     Kind::RaiseRevision(RaiseRevision { by })
 }
 
+/// A token has the revision of users and roles, and counts only if its user's password is no newer.
+#[test]
+fn a_raised_store_ends_the_tokens_from_after_its_backup() {
+    let mut driven = Driven::in_memory();
+    let ann = little_raft_api::etcdserverpb::AuthUserAddRequest {
+        name: "ann".into(),
+        ..Default::default()
+    };
+    driven.apply(Kind::AddUser(ann)).unwrap();
+    let later = driven.reader().auth().revision + 1000;
+    driven.apply(raise(1)).unwrap();
+    let auth = driven.reader().auth();
+    assert!((later..=auth.revision).contains(&auth.users[0].since));
+}
+
 #[test]
 fn p59_a_raised_store_keeps_its_keys_and_shows_no_revision_of_before() {
     let folder = Folder::new("raised");

@@ -1,0 +1,54 @@
+//! The quota: a member refuses what may grow the store beyond it.
+
+use std::sync::atomic::Ordering;
+
+use little_raft_api::etcdserverpb::PutRequest;
+use tonic::Status;
+
+use super::Api;
+use crate::status::refused;
+use crate::store::{self, Refusal};
+
+impl Api {
+    /// Refuses a request that may grow the store beyond its quota.
+    pub(super) fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
+        if cost_bytes == 0 {
+            return Ok(());
+        }
+        let exceeded = self.exceeds(cost_bytes);
+        let refused_bytes = if exceeded { cost_bytes } else { 0 };
+        let refused_before = self.refused_bytes.swap(refused_bytes, Ordering::Relaxed);
+        if exceeded && refused_before == 0 {
+            tracing::warn!(
+                bytes = self.reader.quota_bytes(),
+                quota_bytes = self.quota_bytes,
+                "nothing more is stored: delete keys and compact, or raise --quota-backend-bytes"
+            );
+        }
+        match exceeded {
+            true => Err(refused(Refusal::NoSpace)),
+            false => Ok(()),
+        }
+    }
+
+    /// Refuses what needs a little space if there is none.
+    pub(super) fn check_space(&self) -> Result<(), Status> {
+        self.check_quota(store::put_cost(&PutRequest::default()))
+    }
+
+    fn exceeds(&self, cost_bytes: u64) -> bool {
+        self.reader.quota_bytes() + cost_bytes > self.quota_bytes || self.reader.is_full()
+    }
+
+    /// Returns whether there is no space for the smallest put, or for the one that was refused last.
+    pub(super) fn is_out_of_space(&self) -> bool {
+        let refused_bytes = self.refused_bytes.load(Ordering::Relaxed);
+        let smallest = store::put_cost(&PutRequest::default());
+        self.exceeds(refused_bytes.max(smallest))
+    }
+
+    /// Returns whether a put was refused for want of space, and none was stored since; or whether the next one would be.
+    pub(super) fn has_alarm(&self) -> bool {
+        self.refused_bytes.load(Ordering::Relaxed) > 0 || self.is_out_of_space()
+    }
+}
