@@ -29,6 +29,13 @@ pub struct ClientCertificateArgs {
         action = ArgAction::Set
     )]
     pub client_cert_auth: bool,
+    /// Let in only clients whose certificate has one of these common names, separated by commas.
+    #[arg(
+        long,
+        requires = "trusted_ca_file",
+        conflicts_with = "client_cert_allowed_hostname"
+    )]
+    pub client_cert_allowed_cn: Option<String>,
     /// Let in only clients whose certificate is for one of these host names or IP addresses, separated by commas.
     #[arg(long, requires = "trusted_ca_file")]
     pub client_cert_allowed_hostname: Option<String>,
@@ -80,13 +87,17 @@ impl ClientCertificateArgs {
             _ if self.auto_tls => (made.join("cert.pem"), made.join("key.pem"), true),
             _ => return None,
         };
+        let common = self
+            .client_cert_allowed_cn
+            .clone()
+            .map(AllowedNames::Common);
         let hosts = self.client_cert_allowed_hostname.clone();
         Some(Certificates {
             own,
             key,
             trusted: self.trusted_ca_file.clone(),
             revoked: self.client_crl_file.clone(),
-            allowed: hosts.map(AllowedNames::Hosts),
+            allowed: common.or(hosts.map(AllowedNames::Hosts)),
             cipher_suites: cipher_suites.into(),
             is_made,
         })

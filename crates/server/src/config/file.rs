@@ -168,6 +168,8 @@ client-transport-security:
   cert-file: client.pem
   key-file: client.key
   client-cert-auth: false
+  trusted-ca-file: ca.pem
+  allowed-cn: [ann, bob]
 peer-transport-security:
   cert-file: peer.pem
   key-file: peer.key
@@ -192,6 +194,7 @@ nmae: db2
         assert!(!args.witness);
         let client = args.client_certificates;
         assert_eq!(client.key_file, Some("client.key".into()));
+        assert_eq!(client.client_cert_allowed_cn, Some("ann,bob".into()));
         let peer = args.peer_certificates;
         assert_eq!(peer.peer_trusted_ca_file, Some("ca.pem".into()));
         assert_eq!(peer.peer_client_key_file, Some("dial.key".into()));

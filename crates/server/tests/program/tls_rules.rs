@@ -203,6 +203,15 @@ fn only_certificates_with_an_allowed_name_get_in() {
 }
 
 #[test]
+fn only_clients_with_an_allowed_common_name_get_in() {
+    let site = Site::new();
+    let flags = site.flags(&["--client-cert-allowed-cn=ann,bob"]);
+    let server = Server::ours_with(&flags.iter().map(String::as_str).collect::<Vec<_>>());
+    let gets_in = |name| site.gets_in(&server.client_url, &site.authority.issue(name), AES);
+    assert_eq!(["bob", "root"].map(gets_in), [true, false]);
+}
+
+#[test]
 fn a_certificate_of_an_authority_is_as_good_as_any_other() {
     let mut site = Site::new();
     let issue = |by: &Authority, name: &str, change: fn(&mut CertificateParams)| {
