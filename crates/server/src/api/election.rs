@@ -15,6 +15,7 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::callers::caller;
+use super::kv::connection;
 use super::queue::{Place, created_at, oldest, op};
 use super::{Api, asks_for_leader};
 use crate::command::Caller;
@@ -68,13 +69,16 @@ impl Election for Elections {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
-        let caller = caller(&request);
+        let (connection, caller) = (connection(&request), caller(&request));
         let name = self.0.admit(request)?.name;
         self.0.engine.barrier().await?;
         self.0.hub.permit(&caller, &queue(&name)).map_err(refused)?;
         let (leader, revision) = self.0.find(oldest(&name)).await?;
         let kv = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
-        Ok(Response::new(LeaderResponse {
+        let taken = connection
+            .unread
+            .take_at_once(kv.key.len() + kv.value.len())?;
+        Ok(taken.until_read(LeaderResponse {
             header: Some(self.0.header(revision)),
             kv: Some(kv),
         }))

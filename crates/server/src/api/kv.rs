@@ -14,7 +14,7 @@ use super::callers::caller;
 use super::{Api, range_stream};
 use crate::command::command::Kind;
 use crate::port::connections::Connection;
-use crate::port::unread::{self, Taken};
+use crate::port::unread::{self, SMALL_BYTES_MAX, Taken};
 use crate::status::{self, refused};
 use crate::store::{self, Answer, Page, Reader, Refusal};
 
@@ -30,7 +30,9 @@ impl Kv for Api {
         if !request.serializable {
             self.engine.barrier().await?;
         }
-        let (taken, (page, revision)) = if request.range_end.is_empty() {
+        let is_small =
+            request.range_end.is_empty() && self.reader.weigh(&request) <= SMALL_BYTES_MAX;
+        let (taken, (page, revision)) = if is_small {
             let taken = connection.unread.take_for_keys(unread::key_kib(true)).await;
             let read = self.reader.range_for(&caller, &request);
             (taken, read.map_err(refused)?)
@@ -72,8 +74,13 @@ impl Kv for Api {
         if !request.serializable {
             self.engine.barrier().await?;
         }
-        // Only one piece of it is in memory.
-        let taken = connection.unread.take(store::PIECE_BYTES as u64).await?;
+        // Only one piece of it is in memory. A piece ends with a key of any size.
+        let piece_bytes = store::PIECE_BYTES + self.message_bytes_max;
+        let taken = connection
+            .unread
+            .take(piece_bytes as u64)
+            .await?
+            .for_stream();
         let range = self.reader.range_stream(&caller, request);
         let range = range.map_err(refused)?;
         let header = self.header(range.revision());

@@ -79,7 +79,7 @@ impl Lease for Leases {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let caller = caller(&request);
+        let (connection, caller) = (connection(&request), caller(&request));
         let LeaseTimeToLiveRequest { id, keys } = self.0.admit(request)?;
         self.0.engine.barrier().await?;
         if keys {
@@ -97,7 +97,9 @@ impl Lease for Leases {
                 ..LeaseTimeToLiveResponse::default()
             }));
         };
-        Ok(Response::new(LeaseTimeToLiveResponse {
+        let bytes = its_keys.iter().map(|key| key.len()).sum();
+        let taken = connection.unread.take_at_once(bytes)?;
+        Ok(taken.until_read(LeaseTimeToLiveResponse {
             header,
             id,
             ttl: time.left,

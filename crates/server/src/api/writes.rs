@@ -9,7 +9,7 @@ use super::Api;
 use crate::command::Caller;
 use crate::command::command::Kind;
 use crate::port::connections::Connection;
-use crate::port::unread::Taken;
+use crate::port::unread::{SMALL_BYTES_MAX, Taken};
 use crate::status::{self, refused};
 use crate::store::{Answer, Reader};
 use crate::work::Origin;
@@ -18,7 +18,7 @@ use crate::work::Origin;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Api {
-    /// Carries out a put, a deletion or a transaction. Its answer takes `kib` KiB; without that number, it is weighed.
+    /// Carries out a put, a deletion or a transaction. `kib` is the room for its answer if that has only single keys.
     pub(super) async fn write(
         &self,
         connection: &Connection,
@@ -29,7 +29,8 @@ impl Api {
         self.permit(&caller, &command).await?;
         self.check_quota(self.reader.cost(&command))?;
         let is_long = self.reader.is_long_command(&command);
-        let taken = match kib {
+        let is_small = || !is_long && self.reader.weigh_command(&command) <= SMALL_BYTES_MAX;
+        let taken = match kib.filter(|kib| *kib == 0 || is_small()) {
             Some(kib) => connection.unread.take_for_keys(kib).await,
             None => {
                 let weighed = command.clone();

@@ -2,7 +2,9 @@
 //!
 //! A connection is anonymous until a call on it proves a user. If the cluster has no users, any call of the API does.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,6 +19,8 @@ const CONNECTIONS_MAX: usize = 8192;
 const CALLS_MAX: usize = 1024;
 /// Time that a connection has for its login before a newer one may take its place.
 const LOGIN_TIME: Duration = Duration::from_secs(1);
+/// The connections of an address that has more of them get no such time. Otherwise one address could fill the system's queue.
+const FEW: usize = 64;
 /// Time between two searches for a connection that has had this time.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -26,16 +30,18 @@ pub(super) struct Anonymous {
     state: Mutex<State>,
 }
 
-/// Invariant: `calls` is the sum of the calls of `connections`.
+/// Invariant: `calls` is the sum of the calls of `connections`, and `addresses` has the numbers of `connections` and no empty set.
 #[derive(Default)]
 struct State {
     /// The connections by number, and so the oldest first.
     connections: BTreeMap<u64, Entry>,
+    addresses: HashMap<Option<IpAddr>, BTreeSet<u64>>,
     calls: usize,
     last_number: u64,
 }
 
 struct Entry {
+    address: Option<IpAddr>,
     since: Instant,
     calls: usize,
     closed: CancellationToken,
@@ -51,10 +57,11 @@ impl Anonymous {
     }
 
     /// Adds a new connection, once there is a place for it.
-    pub async fn add(self: &Arc<Self>) -> Arc<Login> {
+    pub async fn add(self: &Arc<Self>, address: Option<IpAddr>) -> Arc<Login> {
         let place = self.take_place(&self.places).await;
         let closed = CancellationToken::new();
         let entry = Entry {
+            address,
             since: Instant::now(),
             calls: 0,
             closed: closed.clone(),
@@ -64,6 +71,7 @@ impl Anonymous {
         state.last_number += 1;
         let number = state.last_number;
         state.connections.insert(number, entry);
+        state.addresses.entry(address).or_default().insert(number);
         Arc::new(Login {
             all: Arc::clone(self),
             number,
@@ -72,7 +80,7 @@ impl Anonymous {
         })
     }
 
-    /// Takes one of `places` for a new connection. If none is free, the oldest anonymous connection is closed.
+    /// Takes one of `places` for a new connection. If none is free, an anonymous connection is closed.
     pub async fn take_place(&self, places: &Arc<Semaphore>) -> OwnedSemaphorePermit {
         loop {
             if places.available_permits() == 0 {
@@ -90,9 +98,13 @@ impl Anonymous {
 }
 
 impl State {
+    /// Closes the oldest connection of the address that has the most.
     fn close_oldest(&mut self) {
-        if let Some((&number, oldest)) = self.connections.first_key_value()
-            && oldest.since.elapsed() >= LOGIN_TIME
+        let addresses = self.addresses.values();
+        let oldest =
+            addresses.filter_map(|numbers| Some((numbers.len(), Reverse(*numbers.first()?))));
+        if let Some((count, Reverse(number))) = oldest.max()
+            && (count > FEW || self.connections[&number].since.elapsed() >= LOGIN_TIME)
         {
             self.close(number);
         }
@@ -115,6 +127,12 @@ impl State {
     fn remove(&mut self, number: u64) -> Option<Entry> {
         let entry = self.connections.remove(&number)?;
         self.calls -= entry.calls;
+        let numbers = self.addresses.get_mut(&entry.address);
+        let numbers = numbers.expect("each connection is listed");
+        numbers.remove(&number);
+        if numbers.is_empty() {
+            self.addresses.remove(&entry.address);
+        }
         Some(entry)
     }
 }
@@ -189,14 +207,18 @@ impl Drop for Call {
 mod tests {
     use super::*;
 
+    fn address(number: usize) -> Option<IpAddr> {
+        Some(std::net::Ipv4Addr::from(number as u32).into())
+    }
+
     #[tokio::test(start_paused = true)]
     async fn the_oldest_anonymous_connection_makes_way_after_its_time_for_a_login() {
         let (all, begun) = (Anonymous::new(), Instant::now());
-        let user = all.add().await;
+        let user = all.add(None).await;
         user.succeed();
         let mut anonymous = Vec::new();
-        for _ in 0..=CONNECTIONS_MAX {
-            anonymous.push(all.add().await);
+        for number in 0..=CONNECTIONS_MAX {
+            anonymous.push(all.add(address(number)).await);
         }
         assert!(begun.elapsed() >= LOGIN_TIME);
         assert!(anonymous[0].closed.is_cancelled());
@@ -204,10 +226,26 @@ mod tests {
         assert!(!user.closed.is_cancelled());
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_flood_from_one_address_closes_its_own_connections_at_once() {
+        let (all, begun) = (Anonymous::new(), Instant::now());
+        let other = all.add(address(1)).await;
+        let mut flood = Vec::new();
+        for _ in 0..2 * CONNECTIONS_MAX {
+            flood.push(all.add(address(2)).await);
+        }
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+        assert!(!other.closed.is_cancelled());
+    }
+
     #[tokio::test]
     async fn a_call_too_many_closes_the_busiest_anonymous_connection() {
         let all = Anonymous::new();
-        let [user, modest, busy] = [all.add().await, all.add().await, all.add().await];
+        let [user, modest, busy] = [
+            all.add(None).await,
+            all.add(None).await,
+            all.add(None).await,
+        ];
         let _before_the_login = user.count_call();
         user.succeed();
         let calls =

@@ -4,7 +4,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::http::Extensions;
@@ -12,7 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, Sleep, sleep, timeout_at};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
@@ -29,6 +29,10 @@ use crate::work::Origin;
 const FILES_MAX: u64 = 10_240;
 /// Time that a client has to complete its first request, and its TLS handshake before that.
 pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// An anonymous client is read in portions of this size, with a pause after each. The HTTP/2 library keeps the memory for its largest
+/// burst of frames, and a frame of ten bytes takes hundreds there.
+const PORTION_BYTES: usize = 8 << 10;
+const PORTION_PAUSE: Duration = Duration::from_millis(5);
 /// Pause after a client couldn't be accepted. The system has most likely run out of something, and the port stays
 /// ready.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -137,7 +141,7 @@ impl Places {
             Either::Left(stream) => stream.peer_addr().ok().map(|it| it.ip()),
             Either::Right(_) => None,
         };
-        let login = self.anonymous.add().await;
+        let login = self.anonymous.add(address).await;
         Connection {
             origin: Origin {
                 address,
@@ -180,6 +184,9 @@ impl Connection {
 pub(crate) struct Client {
     stream: Bytes,
     names: Names,
+    /// The bytes since the last pause, while the client is anonymous.
+    portion_bytes: usize,
+    pause: Option<Pin<Box<Sleep>>>,
     _place: OwnedSemaphorePermit,
     /// The time by which its first request must be complete.
     pub(super) deadline: Instant,
@@ -200,6 +207,8 @@ impl Client {
         Self {
             stream,
             names: Names::new(),
+            portion_bytes: 0,
+            pause: None,
             _place: place,
             deadline,
             connection,
@@ -231,8 +240,20 @@ impl AsyncRead for Client {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if let Some(pause) = &mut self.pause {
+            ready!(pause.as_mut().poll(context));
+            self.pause = None;
+        }
+        let before = buffer.filled().len();
         let Self { stream, names, .. } = &mut *self;
-        names.poll_read(Pin::new(stream), context, buffer)
+        ready!(names.poll_read(Pin::new(stream), context, buffer))?;
+        if self.connection.login.is_anonymous() {
+            self.portion_bytes += buffer.filled().len() - before;
+            if self.portion_bytes >= PORTION_BYTES {
+                (self.portion_bytes, self.pause) = (0, Some(Box::pin(sleep(PORTION_PAUSE))));
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -3,7 +3,8 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use little_raft_cli::pem::{FileError, certificates, key, revoked};
 use little_raft_net::trust::{Condition, Trust, provider_with};
@@ -66,6 +67,25 @@ pub(crate) struct Handshakes {
     certificates: Certificates,
     /// Whether clients can do without.
     are_optional: bool,
+    warnings: Warnings,
+}
+
+/// Bounds the warnings about clients, since everybody can cause them.
+#[derive(Default)]
+struct Warnings(Mutex<Option<(Instant, u32)>>);
+
+impl Warnings {
+    const PERIOD: Duration = Duration::from_secs(60);
+    const COUNT_MAX: u32 = 60;
+
+    /// Counts a warning, and returns whether it may be logged.
+    fn count(&self) -> bool {
+        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        period.take_if(|(begun, _)| begun.elapsed() >= Self::PERIOD);
+        let (_, count) = period.get_or_insert_with(|| (Instant::now(), 0));
+        *count = count.saturating_add(1);
+        *count <= Self::COUNT_MAX
+    }
 }
 
 impl Handshakes {
@@ -82,6 +102,7 @@ impl Handshakes {
         Ok(Self {
             certificates,
             are_optional,
+            warnings: Warnings::default(),
         })
     }
 
@@ -105,6 +126,7 @@ impl Handshakes {
             Ok(stream) => Some(Either::Right(Box::new(stream))),
             // Somebody has only checked that the port is open.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
+            Err(_) if !self.warnings.count() => None,
             Err(error) => {
                 let advice = advice(&error);
                 tracing::warn!("the client at {client} is not let in: {error}{advice}");

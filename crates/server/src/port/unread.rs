@@ -28,6 +28,8 @@ const ALL_KIB: usize = 1 << 20;
 const LARGEST_KIB: usize = 96 << 10;
 /// The KiB that the answer takes for a single key before its size is known.
 const ONE_KEY_KIB: u32 = 256;
+/// A larger answer for single keys also counts in the room of all connections.
+pub const SMALL_BYTES_MAX: u64 = 64 << 10;
 /// Time that a request waits for the clients of other connections.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
 /// If others wait for room, a client loses its answer after reading nothing for this time. It is long enough for one whose machine,
@@ -82,8 +84,8 @@ impl Room {
         }
     }
 
-    /// Takes room for the answer to a request for single keys. Waits until the client has read enough of earlier answers, but
-    /// never for other clients.
+    /// Takes room for a small answer to a request for single keys. Waits until the client has read enough of earlier answers,
+    /// but never for other clients.
     pub async fn take_for_keys(&self, kib: u32) -> Taken {
         let connection = match kib {
             0 => None,
@@ -91,7 +93,18 @@ impl Room {
         };
         Taken {
             connection,
-            shared: None,
+            ..Taken::default()
+        }
+    }
+
+    /// Takes room for an answer that is read already, and so must not wait.
+    ///
+    /// # Errors
+    /// If the answer is large, and there is no room.
+    pub fn take_at_once(&self, bytes: usize) -> Result<Taken, Status> {
+        match bytes as u64 {
+            ..=SMALL_BYTES_MAX => Ok(Taken::default()),
+            bytes => self.try_take(bytes).ok_or_else(too_many_requests),
         }
     }
 
@@ -103,6 +116,7 @@ impl Room {
         Some(Taken {
             connection: Some(connection.ok()?),
             shared: Some((shared.ok()?, Arc::clone(&self.all))),
+            is_for_stream: false,
         })
     }
 
@@ -117,6 +131,7 @@ impl Room {
         Ok(Taken {
             connection: Some(connection),
             shared: Some((shared, Arc::clone(&self.all))),
+            is_for_stream: false,
         })
     }
 }
@@ -184,13 +199,22 @@ pub fn txn_kib(request: &TxnRequest) -> Option<u32> {
 }
 
 /// The room that an answer takes until it is sent or dropped.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Taken {
     connection: Option<OwnedSemaphorePermit>,
     shared: Option<(OwnedSemaphorePermit, Arc<Shared>)>,
+    is_for_stream: bool,
 }
 
 impl Taken {
+    /// Keeps all of this room after a small piece of a stream, since the next piece may be large.
+    pub fn for_stream(self) -> Self {
+        Self {
+            is_for_stream: true,
+            ..self
+        }
+    }
+
     /// Adds this to the answer, for [`hold`].
     pub fn until_read<T>(self, answer: T) -> tonic::Response<T> {
         let mut response = tonic::Response::new(answer);
@@ -212,7 +236,8 @@ impl Taken {
 
     /// Takes as much as the answer needs, if there is as much: the answer exists already.
     fn resize(&mut self, bytes: usize) {
-        let kib = kib(bytes as u64);
+        let least = if self.is_for_stream { self.kib() } else { 0 };
+        let kib = kib(bytes as u64).max(least);
         let shared = self.shared.as_mut().map(|(taken, _)| taken);
         for taken in self.connection.iter_mut().chain(shared) {
             let now = taken.num_permits();

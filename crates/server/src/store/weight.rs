@@ -50,9 +50,10 @@ impl Reader {
         self.shared.read().leases.all().size() as u64 * LISTED_LEASE_BYTES
     }
 
-    /// Does the same for a deletion that returns what it deletes, or for a transaction. Other answers are small.
+    /// Does the same for a put or a deletion that returns what it replaces, or for a transaction. Other answers are small.
     pub fn weigh_command(&self, command: &Kind) -> u64 {
         match command {
+            Kind::Put(request) => self.weigh(&range(&request.key, &Bytes::new())),
             Kind::DeleteRange(request) => self.weigh(&range(&request.key, &request.range_end)),
             Kind::Txn(request) => self.weigh_txn(request),
             _ => 0,

@@ -28,16 +28,19 @@ fn all() -> RangeRequest {
     }
 }
 
-/// Asks for all keys, and forbids the server to send any of them.
-async fn ask(server: &Server) -> Streaming<RangeResponse> {
+/// Returns a client that forbids the server to send any message.
+async fn deaf(server: &Server) -> Grpc<Channel> {
     let endpoint = Channel::from_shared(server.client_url.clone()).expect("it is a URL");
     let endpoint = endpoint.initial_stream_window_size(0);
-    let mut client = Grpc::new(endpoint.connect().await.expect("it listens"));
+    Grpc::new(endpoint.connect().await.expect("it listens"))
+}
+
+async fn ask(mut client: Grpc<Channel>, request: RangeRequest) -> Streaming<RangeResponse> {
     client.ready().await.expect("it is connected");
     let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
     let codec = ProstCodec::<RangeRequest, RangeResponse>::default();
     // As a stream, the answer is there once its headers are.
-    let answer = client.server_streaming(Request::new(all()), path, codec);
+    let answer = client.server_streaming(Request::new(request), path, codec);
     answer.await.expect("it is answered").into_inner()
 }
 
@@ -56,10 +59,36 @@ fn dozens_of_clients_that_read_nothing_leave_the_reads_of_others_alone() {
         }
         let mut unread = Vec::new();
         for _ in 0..CLIENTS {
-            unread.push(ask(&server).await);
+            unread.push(ask(deaf(&server).await, all()).await);
         }
         let read = kv.range(all()).await.expect("it is read meanwhile");
         assert_eq!(read.into_inner().kvs.len(), MEGABYTES);
+    });
+}
+
+/// 1 GiB of answers may wait on all connections. For one more, another one must have been unread for ten seconds.
+#[test]
+fn large_answers_for_single_keys_share_the_bound_of_all_connections() {
+    let server = Server::ours();
+    block_on(async {
+        let put = PutRequest {
+            key: "key".into(),
+            value: vec![b'x'; 1 << 20].into(),
+            ..PutRequest::default()
+        };
+        server.kv().await.put(put).await.expect("there is room");
+        let key = RangeRequest {
+            key: "key".into(),
+            ..RangeRequest::default()
+        };
+        let (mut unread, begun) = (Vec::new(), std::time::Instant::now());
+        for _ in 0..11 {
+            let client = deaf(&server).await;
+            for _ in 0..100 {
+                unread.push(ask(client.clone(), key.clone()).await);
+            }
+        }
+        assert!(begun.elapsed().as_secs() >= 10, "nobody had to wait");
     });
 }
 

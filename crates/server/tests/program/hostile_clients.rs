@@ -21,7 +21,9 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::bound::{BOUND, block_on};
-use crate::common::{Server, calm, free_port, http};
+use crate::common::authority::Authority;
+use crate::common::{Folder, Server, calm, free_port, http};
+use crate::ctl::until;
 use crate::hostile::*;
 
 /// Returns the number of the server's threads (`task`) or open files (`fd`).
@@ -149,6 +151,63 @@ fn a_connection_with_thousands_of_calls_and_no_login_is_closed() {
         let ended = watches.next().await.expect("there are many");
         ended.expect_err("its connection is gone");
     });
+}
+
+#[test]
+fn bursts_of_tiny_frames_without_a_login_leave_little_memory_taken() {
+    const CONNECTIONS: u64 = 10;
+    let server = Server::ours();
+    block_on(async { drop(with_users(&server).await) });
+    let frame = |kind: u8, flags: u8, call: u8, payload: &[u8]| {
+        [
+            &[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, call],
+            payload,
+        ]
+        .concat()
+    };
+    // POST, http, the path and the content type, in HPACK.
+    let head = b"\x83\x86\x04\x1f/etcdserverpb.Auth/Authenticate\x0f\x10\x10application/grpc";
+    let calls = (1..20).step_by(2);
+    let mut burst = HTTP_2.to_vec();
+    burst.extend(calls.clone().flat_map(|call| {
+        let length = frame(0, 0, call, b"\0\0\0\x3e\x80");
+        [frame(1, 4, call, head), length].concat()
+    }));
+    burst.extend(calls.flat_map(|call| frame(0, 0, call, b"x").repeat(10_000)));
+    // The answer to this ping shows that all before it was read.
+    burst.extend(frame(6, 0, 0, b"its ping"));
+    let before = server.memory();
+    let send = |_| {
+        let mut stream = TcpStream::connect(server.address()).expect("it listens");
+        stream.write_all(&burst).expect("it is sent");
+        stream
+    };
+    let streams: Vec<_> = (0..CONNECTIONS).map(send).collect();
+    for stream in &streams {
+        let (mut stream, mut heard) = (BufReader::new(stream), Vec::new());
+        while !heard.ends_with(b"its ping") {
+            assert_ne!(stream.read_until(b'g', &mut heard).expect("it is open"), 0);
+        }
+    }
+    let taken = server.memory().saturating_sub(before) >> 20;
+    assert!(taken < 4 * CONNECTIONS, "{taken} MiB");
+}
+
+#[test]
+fn refused_handshakes_dont_fill_the_log() {
+    let folder = Folder::new();
+    let own = Authority::new(&folder.0).issue("server");
+    let [certificate, key] = [own.certificate, own.key].map(|it| it.display().to_string());
+    let server = Server::ours_with(&["--cert-file", &certificate, "--key-file", &key]);
+    let address = server.client_url.trim_start_matches("https://");
+    until("the port", || TcpStream::connect(address).is_ok());
+    for _ in 0..200 {
+        let mut stream = TcpStream::connect(address).expect("it listens");
+        stream.write_all(b"no TLS!").expect("it is sent");
+        drop(std::io::copy(&mut stream, &mut std::io::sink()));
+    }
+    let warnings = server.said().matches("is not let in").count();
+    assert!((1..=120).contains(&warnings), "{warnings}");
 }
 
 #[test]

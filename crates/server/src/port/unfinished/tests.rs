@@ -10,7 +10,7 @@ const MIB: usize = 1 << 20;
 const MESSAGE_BYTES_MAX: usize = 64 * MIB;
 
 async fn user() -> Arc<Login> {
-    let login = Anonymous::new().add().await;
+    let login = Anonymous::new().add(None).await;
     login.succeed();
     login
 }
@@ -98,7 +98,7 @@ async fn too_many_unfinished_bytes_on_all_connections_end_the_oldest_call() {
 #[tokio::test]
 async fn an_anonymous_call_gets_only_small_messages_and_few_of_them() {
     let memory = Unfinished::new(MESSAGE_BYTES_MAX);
-    let login = Anonymous::new().add().await;
+    let login = Anonymous::new().add(None).await;
     let large = vec![header(ANONYMOUS_MESSAGE_BYTES_MAX + 1)];
     let many = vec![header(0); ANONYMOUS_CALL_BYTES_MAX];
     for parts in [large, many] {

@@ -96,7 +96,9 @@ fn users_and_roles_travel_in_snapshots_and_backups_and_go_on_in_another_cluster(
         assert_eq!(restored.store.digest(), driven.store.digest());
         let raise = Kind::RaiseRevision(RaiseRevision { by: 1000 });
         restored.apply(raise).unwrap();
-        check(&restored.store, &auth);
+        let mut without_tokens = Auth::clone(&auth);
+        without_tokens.end_tokens();
+        check(&restored.store, &without_tokens);
     }
 }
 
