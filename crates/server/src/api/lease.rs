@@ -43,6 +43,7 @@ impl Lease for Leases {
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let caller = caller(&request);
         let revoke = Kind::LeaseRevoke(self.0.admit(request)?);
+        self.0.permit(&caller, &revoke).await?;
         match self.0.engine.propose_for(caller, revoke).await? {
             Answer::LeaseRevoke(response) => {
                 let header = self.0.complete(response.header);

@@ -52,12 +52,9 @@ impl Lock for Locks {
             ..DeleteRangeRequest::default()
         };
         store::check_delete_range(&delete).map_err(refused)?;
-        match self
-            .0
-            .engine
-            .propose_for(caller, Kind::DeleteRange(delete))
-            .await?
-        {
+        let delete = Kind::DeleteRange(delete);
+        self.0.permit(&caller, &delete).await?;
+        match self.0.engine.propose_for(caller, delete).await? {
             Answer::DeleteRange(response) => Ok(Response::new(UnlockResponse {
                 header: self.0.complete(response.header),
             })),

@@ -174,8 +174,9 @@ impl Api {
         caller: &Caller,
         request: TxnRequest,
     ) -> Result<TxnResponse, Status> {
-        let run = self.engine.propose_for(caller.clone(), Kind::Txn(request));
-        match run.await? {
+        let command = Kind::Txn(request);
+        self.permit(caller, &command).await?;
+        match self.engine.propose_for(caller.clone(), command).await? {
             Answer::Txn(response) => Ok(TxnResponse {
                 header: self.complete(response.header),
                 ..response

@@ -46,7 +46,7 @@ impl Api {
     }
 
     /// Checks the rights to a command before it costs anything.
-    async fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Status> {
+    pub(super) async fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Status> {
         // A caller has no name while rights don't count.
         if caller.user.is_empty() || self.reader.permit(caller, command).is_ok() {
             return Ok(());

@@ -14,6 +14,8 @@ use little_raft_api::etcdserverpb::lease_client::LeaseClient;
 use little_raft_api::etcdserverpb::{
     CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
 };
+use little_raft_api::lock::lock_client::LockClient;
+use little_raft_api::lock::{LockRequest, UnlockRequest};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -258,6 +260,14 @@ fn a_write_without_the_right_to_it_never_enters_the_log() {
                 put.expect_err("it has no right").code(),
                 Code::PermissionDenied
             );
+        }
+        let mut locks = LockClient::new(channel.clone());
+        for _ in 0..50 {
+            let (name, key) = ("lock".into(), "lock/1".into());
+            let locked = locks.lock(with_token(&token, LockRequest { name, lease: 1 }));
+            locked.await.expect_err("it has no right");
+            let unlocked = locks.unlock(with_token(&token, UnlockRequest { key }));
+            unlocked.await.expect_err("it has no right");
         }
         // The replica itself proposes something now and then.
         assert!(proposals() - before < 25);
