@@ -23,17 +23,18 @@ pub struct WebOptions {
     #[allow(rustdoc::bare_urls)]
     pub allow_origin: Vec<String>,
     /// Answer requests for these host names, or * for all. Addresses and localhost are always answered. Without this flag, other names
-    /// are refused if --listen is a loopback address
+    /// are answered only if there is a login and --listen is not a loopback address
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub allow_host: Vec<String>,
 }
 
 impl WebOptions {
     /// Returns the same pages, which refuse foreign web pages. `address` is where they are served.
-    pub fn guard(&self, mut pages: Router, address: SocketAddr) -> Router {
+    pub fn guard(&self, mut pages: Router, address: SocketAddr, has_login: bool) -> Router {
         let mut allowed = self.clone();
-        if allowed.allow_host.is_empty() && !address.ip().to_canonical().is_loopback() {
-            // Clients on other machines use names that the app doesn't know.
+        if allowed.allow_host.is_empty() && has_login && !address.ip().to_canonical().is_loopback()
+        {
+            // Clients on other machines use names that the app doesn't know. A page under a foreign name doesn't have the login.
             allowed.allow_host.push("*".to_owned());
         }
         if !allowed.allow_origin.is_empty() {

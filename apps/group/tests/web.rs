@@ -9,8 +9,12 @@ use axum::routing::get;
 use clap::Parser;
 use tower::ServiceExt;
 
-const LOOPBACK: &str = "127.0.0.1:80";
-const ALL: &str = "0.0.0.0:80";
+/// The address of an app, and whether it has a login.
+type Listen = (&'static str, bool);
+
+const LOOPBACK: Listen = ("127.0.0.1:80", true);
+const ALL: Listen = ("0.0.0.0:80", true);
+const ALL_WITHOUT_LOGIN: Listen = ("0.0.0.0:80", false);
 
 #[derive(Parser)]
 struct Options {
@@ -18,12 +22,12 @@ struct Options {
     web: WebOptions,
 }
 
-async fn ask(listen: &str, flags: &str, host: &str, origin: Option<&str>) -> Response {
+async fn ask(listen: Listen, flags: &str, host: &str, origin: Option<&str>) -> Response {
     let options = Options::parse_from(format!("app {flags}").split_whitespace());
     let pages = Router::new().route("/", get(|| async {}));
     let pages = options
         .web
-        .guard(pages, listen.parse().expect("an address"));
+        .guard(pages, listen.0.parse().expect("an address"), listen.1);
     let mut request = Request::get("/").header("host", host);
     if let Some(origin) = origin {
         request = request.header("origin", origin);
@@ -42,14 +46,26 @@ async fn on_loopback_only_allowed_names_are_answered() {
         (LOOPBACK, "", "LocalHost", 200),
         (LOOPBACK, "", "evil.test:80", 403),
         (LOOPBACK, "", "localhost.evil.test", 403),
-        ("[::1]:80", "", "127.0.0.1.evil.test", 403),
+        (("[::1]:80", true), "", "127.0.0.1.evil.test", 403),
         (LOOPBACK, "--allow-host a.test,db.test", "DB.test:443", 200),
         (LOOPBACK, "--allow-host *", "db.test", 200),
         (ALL, "", "db.test", 200),
         (ALL, "--allow-host db.test", "evil.test", 403),
     ] {
         let answer = ask(listen, flags, host, None).await;
-        assert_eq!(answer.status(), status, "{listen} {flags} {host}");
+        assert_eq!(answer.status(), status, "{listen:?} {flags} {host}");
+    }
+}
+
+#[tokio::test]
+async fn without_a_login_only_allowed_names_are_answered() {
+    for (flags, host, status) in [
+        ("", "evil.test:80", 403),
+        ("", "10.0.0.1:80", 200),
+        ("--allow-host db.test", "db.test:80", 200),
+    ] {
+        let answer = ask(ALL_WITHOUT_LOGIN, flags, host, None).await;
+        assert_eq!(answer.status(), status, "{flags} {host}");
     }
 }
 

@@ -159,9 +159,10 @@ async fn serve(
     let address = listener.local_addr()?;
     let service = Service::start(options, keep)?;
     apps_group::end_process_with(service.watch_status(), options);
+    let has_login = users.is_some();
     let server = Server {
-        is_relp_local: users.is_some(),
-        router: web.guard(router(Arc::clone(&service), users), address),
+        is_relp_local: has_login,
+        router: web.guard(router(Arc::clone(&service), users), address, has_login),
         service,
     };
     Ok(server.run(listener).await?)

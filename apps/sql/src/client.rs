@@ -4,17 +4,29 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use rusqlite::config::DbConfig;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization, TransactionOperation};
+use rusqlite::limits::Limit;
 use rusqlite::{Connection, Statement};
 
 use crate::failure::Failure;
+use crate::sandbox::{self, is_refused_call, refusal};
 use crate::turns::lock;
 
 /// The longest time that a statement may take.
 const STATEMENT_MAX: Duration = Duration::from_secs(30);
 /// SQLite asks so often, in its own steps, whether a statement should end.
-const STEPS: i32 = 10_000;
+pub const STEPS: i32 = 10_000;
+/// The settings that change what later statements do, each with its value on a new connection.
+const SETTINGS: &[(&str, bool)] = &[
+    ("PRAGMA defer_foreign_keys", false),
+    ("PRAGMA foreign_keys", true),
+    ("PRAGMA ignore_check_constraints", false),
+    ("PRAGMA legacy_alter_table", false),
+    ("PRAGMA recursive_triggers", false),
+    ("PRAGMA reverse_unordered_selects", false),
+    // `PRAGMA case_sensitive_like` can't be read.
+    ("SELECT 'a' LIKE 'A'", true),
+];
 
 /// The effect of a statement on the transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,6 +49,8 @@ pub enum Kind {
 pub struct Seen {
     /// Its effect on the transaction.
     pub kind: Kind,
+    /// It may write to the database.
+    pub writes: bool,
     /// It inserts rows.
     pub inserts: bool,
     /// It changes rows.
@@ -68,53 +82,14 @@ pub struct Watched {
     caller: Mutex<Option<Caller>>,
 }
 
-/// These read, or count only for the connection. Others could change what the replica relies on.
-const PRAGMAS: &[&str] = &[
-    "analysis_limit",
-    "application_id",
-    "busy_timeout",
-    "case_sensitive_like",
-    "collation_list",
-    "compile_options",
-    "data_version",
-    "database_list",
-    "defer_foreign_keys",
-    "encoding",
-    "foreign_key_check",
-    "foreign_key_list",
-    "foreign_keys",
-    "freelist_count",
-    "function_list",
-    "ignore_check_constraints",
-    "index_info",
-    "index_list",
-    "index_xinfo",
-    "integrity_check",
-    "legacy_alter_table",
-    "module_list",
-    "optimize",
-    "page_count",
-    "pragma_list",
-    "quick_check",
-    "read_uncommitted",
-    "recursive_triggers",
-    "reverse_unordered_selects",
-    "schema_version",
-    "table_info",
-    "table_list",
-    "table_xinfo",
-    "user_version",
-];
-/// These only read without a value.
-const PRAGMAS_TO_READ: &[&str] = &["auto_vacuum", "journal_mode", "page_size", "synchronous"];
-
 /// Opens the database for a client.
 ///
 /// # Errors
 /// Those of SQLite.
 pub fn open(path: &Path) -> rusqlite::Result<(Connection, Arc<Watched>)> {
-    let mut connection = Connection::open(path)?;
-    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
+    let mut connection = sandbox::open(path)?;
+    // `TRUSTED_SCHEMA` stays on, or views couldn't search in texts. The authorizer also sees what views and triggers do.
+    connection.set_limit(Limit::SQLITE_LIMIT_ATTACHED, 0)?;
     // The write-ahead log has each page of a transaction once, if SQLite keeps them in memory until it is told to write them.
     connection.execute_batch("PRAGMA cache_spill = 2000000000")?;
     // The changes of a transaction go to all replicas, and come back from there.
@@ -132,6 +107,12 @@ pub fn open(path: &Path) -> rusqlite::Result<(Connection, Arc<Watched>)> {
     let is_over = move || *lock(&clock.is_client) && clock.is_over();
     connection.progress_handler(STEPS, Some(is_over))?;
     Ok((connection, watched))
+}
+
+/// Returns whether statements do the same on this connection as on a new one.
+pub fn has_usual_settings(connection: &Connection) -> bool {
+    let read = |sql| connection.query_row(sql, [], |row| row.get(0));
+    SETTINGS.iter().all(|&(sql, usual)| read(sql) == Ok(usual))
 }
 
 impl Watched {
@@ -185,8 +166,14 @@ impl Watched {
         let Some(statement) = statement? else {
             return Ok(None);
         };
+        if statement.is_explain() != 0 {
+            // SQLite has told the facts about the statement behind `EXPLAIN`, which doesn't run.
+            seen = Seen::default();
+        } else {
+            seen.writes = !statement.readonly();
+        }
         // A virtual table prepares writes of its own when it is first used, also for a read.
-        seen.changes &= !seen.drops && !statement.readonly();
+        seen.changes &= !seen.drops && seen.writes;
         seen.inserts &= seen.changes;
         Ok(Some(Prepared {
             connection,
@@ -197,7 +184,10 @@ impl Watched {
 
     fn authorize(&self, context: AuthContext<'_>) -> Authorization {
         if !*lock(&self.is_client) {
-            return Authorization::Allow;
+            return match is_refused_call(&context) {
+                true => Authorization::Deny,
+                false => Authorization::Allow,
+            };
         }
         let mut seen = lock(&self.seen);
         let is_direct = context.accessor.is_none();
@@ -233,31 +223,4 @@ impl Watched {
 
 fn is_schema(table: &str) -> bool {
     table.starts_with("sqlite_")
-}
-
-fn refusal(context: &AuthContext<'_>) -> Option<String> {
-    let what = match context.action {
-        // VACUUM needs it, too.
-        AuthAction::Attach { .. } | AuthAction::Detach { .. } => "ATTACH and VACUUM".to_owned(),
-        // Each way to create something temporary inserts it into the schema of `temp`.
-        AuthAction::Insert { .. } if context.database_name == Some("temp") => {
-            "a temporary table, view or trigger".to_owned()
-        }
-        AuthAction::Pragma {
-            pragma_name,
-            pragma_value,
-        } => {
-            let name = pragma_name.to_ascii_lowercase();
-            let reads = pragma_value.is_none() && PRAGMAS_TO_READ.contains(&name.as_str());
-            // Programs for SQLite often ask for what is the case here anyway.
-            let is_so = name == "journal_mode"
-                && pragma_value.is_some_and(|value| value.eq_ignore_ascii_case("wal"));
-            if reads || is_so || PRAGMAS.contains(&name.as_str()) {
-                return None;
-            }
-            format!("PRAGMA {name}")
-        }
-        _ => return None,
-    };
-    Some(format!("{what} can't be used on a replicated database"))
 }

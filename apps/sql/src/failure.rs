@@ -40,7 +40,7 @@ impl Failure {
     /// The transaction has ended without its client.
     pub fn turn_lost() -> Self {
         Self::busy(
-            "the transaction was taken back, as it waited for too long or another replica leads now",
+            "the transaction was taken back, as it waited for too long, its COMMIT has failed, or another replica leads now",
         )
     }
 

@@ -1,6 +1,7 @@
 //! The whole database as a plain SQLite file, while everything runs.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -87,9 +88,12 @@ pub async fn load(State(site): State<Site>, body: Body) -> Response {
         let file = create_upload(&site.service.directory)?;
         let disk = rustix::fs::fstatvfs(&file).map_err(io::Error::from)?;
         receive(body, &file, disk.f_bavail * disk.f_frsize / COPIES).await?;
+        // This future is dropped when the client hangs up. The thread notices that `call` is gone.
+        let call = Arc::new(());
+        let caller = Arc::downgrade(&call);
         let replaced = spawn_blocking(move || {
             let _permit = permit;
-            upload::replace(&site.service, file)
+            upload::replace(&site.service, file, caller)
         });
         replaced.await?
     };

@@ -104,3 +104,25 @@ fn a_transaction_without_room_to_wait_expires() {
     let codes = batons.map(|baton| streams.take(&baton).err().map(|it| it.code));
     assert_eq!(codes, [None, Some("STREAM_EXPIRED")]);
 }
+
+#[test]
+fn a_stream_keeps_its_settings_between_calls() {
+    let (database, streams) = (Database::new(), Streams::new(1));
+    for (name, own, usual) in [
+        ("foreign_keys", "OFF", "ON"),
+        ("case_sensitive_like", "ON", "OFF"),
+        ("defer_foreign_keys", "ON", "OFF"),
+        ("ignore_check_constraints", "ON", "OFF"),
+        ("legacy_alter_table", "ON", "OFF"),
+        ("recursive_triggers", "ON", "OFF"),
+        ("reverse_unordered_selects", "ON", "OFF"),
+    ] {
+        let mut session = database.session();
+        assert_eq!(code(&mut session, &format!("PRAGMA {name} = {own}")), None);
+        let baton = streams.put(session).expect(name);
+        let mut session = streams.take(&baton).expect("it waits");
+        // A stream with the usual settings is not kept, so it can't expire.
+        let reset = code(&mut session, &format!("PRAGMA {name} = {usual}"));
+        assert_eq!((reset, streams.put(session)), (None, None), "{name}");
+    }
+}

@@ -17,6 +17,9 @@ mod http_tests;
 mod leader;
 mod machine;
 mod pages;
+mod sandbox;
+#[cfg(test)]
+mod sandbox_tests;
 mod service;
 mod session;
 #[cfg(test)]
@@ -46,6 +49,8 @@ use crate::service::Service;
 const PORT: u16 = 8080;
 /// Each call that waits for its turn has a thread.
 const THREADS: usize = 4_096;
+/// The stack of each thread. SQLite's limits for nested expressions, views and triggers can add up. Only the used part takes memory.
+const STACK_BYTES: usize = 8 << 20;
 
 /// SQLite on several machines, for all clients of libSQL.
 #[derive(Parser)]
@@ -83,6 +88,7 @@ fn main() -> ExitCode {
 
 fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let mut runtime = runtime::Builder::new_multi_thread();
+    runtime.thread_stack_size(STACK_BYTES);
     let runtime = runtime.max_blocking_threads(THREADS).enable_all().build()?;
     runtime.block_on(listen(options))
 }
@@ -100,6 +106,8 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let address = listener.local_addr()?;
     let service = Service::start(&options.replica, address.port())?;
     apps_group::end_process_with(service.replica.watch_status(), &options.replica);
-    let pages = options.web.guard(http::pages(service, token), address);
+    let has_login = token.is_some();
+    let pages = http::pages(service, token);
+    let pages = options.web.guard(pages, address, has_login);
     connections::serve(Port::new(listener)?, pages).await
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use rusqlite::{Batch, Connection, MAIN_DB, Statement, TransactionState};
 
 use crate::change::{self, take};
-use crate::client::{Caller, Kind, Prepared, Watched};
+use crate::client::{Caller, Kind, Prepared, Watched, has_usual_settings};
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::turns::{Turn, lock};
@@ -74,6 +74,11 @@ impl Session {
     /// Returns whether the client has begun no transaction.
     pub fn is_autocommit(&self) -> bool {
         self.transaction.is_none()
+    }
+
+    /// Returns whether a new session would do as well: there is no transaction, no stored text, and no changed setting.
+    pub fn is_like_new(&self) -> bool {
+        self.is_autocommit() && self.texts.is_empty() && has_usual_settings(&lock(&self.connection))
     }
 
     /// Returns whether a transaction writes.
@@ -200,7 +205,7 @@ impl Session {
         run: Run<'_, T>,
     ) -> Result<T, Failure> {
         let (connection, kind) = (prepared.connection, prepared.seen.kind);
-        let writes = !prepared.statement.readonly();
+        let writes = prepared.seen.writes;
         let is_lost = self.is_lost(connection);
         let watched = Arc::clone(&self.watched);
         let mut run = || watched.for_client(|| run(&mut prepared));
@@ -226,10 +231,15 @@ impl Session {
             }
             Kind::Commit if self.transaction.is_some() => {
                 let transaction = self.transaction.take().unwrap_or_default();
-                match transaction.writes {
-                    Some(writes) => self.commit(connection, writes).map(|()| T::default()),
-                    None => run(),
+                let Some(writes) = transaction.writes else {
+                    return run();
+                };
+                let result = self.commit(connection, writes);
+                if result.as_ref().is_err_and(|failure| failure.is_conflict) {
+                    // SQLite keeps a transaction open that breaks a foreign key. So the client's next statements must not run by themselves.
+                    self.transaction = Some(Transaction::default());
                 }
+                result.map(|()| T::default())
             }
             Kind::RollBack => {
                 let result = run();

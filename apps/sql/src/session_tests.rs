@@ -157,7 +157,11 @@ fn rows_that_others_refer_to_are_looked_for_at_the_end() {
         assert_eq!(code(&mut client, sql), None, "{sql}");
     }
     assert_eq!(code(&mut client, "COMMIT"), Some("SQLITE_CONSTRAINT"));
+    // In SQLite, the transaction is still open. A repair must not be committed without it.
+    let repair = code(&mut client, "INSERT INTO k VALUES (1)");
+    assert_eq!(repair, Some("SQLITE_BUSY"));
     for sql in [
+        "ROLLBACK",
         "BEGIN",
         "INSERT INTO r VALUES (1)",
         "INSERT INTO k VALUES (1)",
@@ -357,4 +361,26 @@ fn nothing_temporary_is_accepted() {
         let refused = code(&mut database.session(), sql);
         assert_eq!(refused, Some("SQLITE_AUTH"), "{sql}");
     }
+}
+
+#[test]
+fn an_explained_statement_is_not_carried_out() {
+    let database = Database::new();
+    let results = database.call(&[
+        "EXPLAIN BEGIN IMMEDIATE",
+        "INSERT INTO t VALUES (1)",
+        "EXPLAIN DELETE FROM t",
+        "EXPLAIN SAVEPOINT s",
+        "BEGIN",
+        "INSERT INTO t VALUES (2)",
+        "EXPLAIN COMMIT",
+        "EXPLAIN QUERY PLAN ROLLBACK",
+        "INSERT INTO t VALUES (3)",
+        "ROLLBACK",
+        "BEGIN TRANSACTION READONLY",
+        "EXPLAIN DELETE FROM t",
+    ]);
+    assert!(results.iter().all(|it| it["code"].is_null()), "{results:?}");
+    assert_eq!(results[2]["affected_row_count"], 0);
+    assert_eq!(database.rows(), [1]);
 }

@@ -70,9 +70,9 @@ impl Streams {
         Ok(waiting.session)
     }
 
-    /// Keeps a session, and returns its next baton. Without a transaction or stored texts, or without a caller, there is nothing to keep.
+    /// Keeps a session, and returns its next baton. A session that is like a new one, or has no caller, is not kept.
     pub fn put(&self, session: Session) -> Option<String> {
-        if session.is_autocommit() && session.texts.is_empty() || session.has_caller_left() {
+        if session.has_caller_left() || session.is_like_new() {
             return None;
         }
         let baton = format!("{:032x}", rand::random::<u128>());

@@ -5,25 +5,33 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use rusqlite::config::DbConfig;
+use rusqlite::hooks::{AuthContext, Authorization};
 use rusqlite::{Connection, OptionalExtension};
 use tempfile::NamedTempFile;
 
+use crate::client::{Caller, STEPS};
 use crate::directory::create_upload;
 use crate::failure::Failure;
 use crate::header::{self, Field};
 use crate::pages::{PAGE_BYTES, Page, PagesError, count, numbers};
+use crate::sandbox::{self, is_refused_call};
 use crate::service::Service;
 use crate::view::View;
 
 /// Time in which all replicas should have written a new database.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Replaces the database of all replicas by this file.
+/// Replaces the database of all replicas by this file. The check of the file ends when the caller leaves.
 ///
 /// # Errors
 /// If the file is damaged or can't be used, and those of a commit.
-pub fn replace(service: &Service, file: NamedTempFile) -> Result<(), Failure> {
-    let (file, count) = with_our_pages(file, &service.directory)?;
+pub fn replace(service: &Service, file: NamedTempFile, caller: Caller) -> Result<(), Failure> {
+    let (file, count) = with_our_pages(file, &service.directory, caller.clone())?;
+    if caller.strong_count() == 0 {
+        // SQLite may call a file intact whose check was interrupted.
+        return Err(Failure::new("SQLITE_INTERRUPT", "the client has left"));
+    }
     let mut first = read(&file, 1)?.content.to_vec();
     header::for_replicas(&mut first, count);
     header::check(&first).map_err(unusable)?;
@@ -62,8 +70,12 @@ fn base_and_cookie(directory: &Path) -> Result<(u64, u32), PagesError> {
 }
 
 /// Checks a file. Returns it, or a copy if its pages have another size than ours, and the number of pages.
-fn with_our_pages(file: NamedTempFile, directory: &Path) -> Result<(NamedTempFile, u32), Failure> {
-    let connection = Connection::open(file.path())?;
+fn with_our_pages(
+    file: NamedTempFile,
+    directory: &Path,
+    caller: Caller,
+) -> Result<(NamedTempFile, u32), Failure> {
+    let connection = open(file.path(), caller)?;
     check(&connection)?;
     let size: u32 = connection.query_row("PRAGMA page_size", [], |row| row.get(0))?;
     if size as usize == PAGE_BYTES {
@@ -73,11 +85,29 @@ fn with_our_pages(file: NamedTempFile, directory: &Path) -> Result<(NamedTempFil
     let copy = create_upload(directory)?;
     connection.execute_batch(&format!("PRAGMA page_size = {PAGE_BYTES}"))?;
     connection.execute("VACUUM INTO ?", [copy.path().to_string_lossy()])?;
-    let count = count(&Connection::open(copy.path())?)?;
+    let count = count(&sandbox::open(copy.path())?)?;
     Ok((copy, count))
 }
 
+/// SQLite runs SQL from the schema of a file while it checks the file: constraints, and the views that virtual tables read.
+fn open(path: &Path, caller: Caller) -> rusqlite::Result<Connection> {
+    let mut connection = sandbox::open(path)?;
+    // The authorizer doesn't see the functions in constraints. With this, SQLite accepts only harmless ones there.
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
+    connection.authorizer(Some(|context: AuthContext<'_>| {
+        match is_refused_call(&context) {
+            true => Authorization::Deny,
+            false => Authorization::Allow,
+        }
+    }))?;
+    connection.progress_handler(STEPS, Some(move || caller.strong_count() == 0))?;
+    Ok(connection)
+}
+
 fn check(file: &Connection) -> Result<(), Failure> {
+    if !has_unicode_schema(file)? {
+        return Err(unusable("its schema has a text that is not valid Unicode"));
+    }
     let state: String = file.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
     if state != "ok" {
         let text = format!("the file is damaged: {state}");
@@ -93,6 +123,19 @@ fn check(file: &Connection) -> Result<(), Failure> {
         Some(()) => Err(unusable("it has a table of the name `sqlite_dbpage`")),
         None => Ok(()),
     }
+}
+
+/// `rusqlite` panics at a name or a type that is not UTF-8.
+fn has_unicode_schema(file: &Connection) -> rusqlite::Result<bool> {
+    let mut texts =
+        file.prepare("SELECT concat_ws(' ', name, tbl_name, sql) FROM sqlite_schema")?;
+    let mut texts = texts.raw_query();
+    while let Some(text) = texts.next()? {
+        if text.get_ref(0)?.as_str().is_err() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn unusable(reason: &str) -> Failure {

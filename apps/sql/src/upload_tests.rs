@@ -8,10 +8,12 @@ use rand::{RngExt, SeedableRng};
 use rusqlite::Connection;
 use tempfile::NamedTempFile;
 
+use crate::client::Caller;
 use crate::file::{plain, receive};
 use crate::pages::{LOCK_PAGE, PAGE_BYTES, Page};
 use crate::session_tests::{Database, ask, code};
 use crate::tests::dump;
+use crate::upload::replace;
 
 /// A plain file, which is open.
 struct Plain {
@@ -141,6 +143,43 @@ fn a_file_that_cannot_be_used_changes_nothing() {
         assert_eq!(status, 400, "file {number}: {answer:?}");
         assert!(database.backup() == before, "file {number}");
     }
+}
+
+#[test]
+fn a_file_whose_schema_is_not_unicode_is_refused() {
+    let database = Database::new();
+    for table in ["t (x MARK)", "t (MARK)", "MARK (x)"] {
+        let mut file = Plain::with(&format!("CREATE TABLE {table}")).bytes();
+        while let Some(at) = file.windows(4).position(|it| it == b"MARK") {
+            file[at] = 0xff;
+        }
+        let (status, answer) = database.send("PUT", "/file", file);
+        assert_eq!(status, 400, "{table}: {answer:?}");
+    }
+}
+
+#[test]
+fn the_schema_of_a_file_calls_no_refused_function() {
+    let database = Database::new();
+    for schema in [
+        "CREATE TABLE t (x CHECK (rtreedepth(x) = 0))",
+        "CREATE VIRTUAL TABLE f USING fts4(x, compress=trim, uncompress=rtreedepth)",
+    ] {
+        let (status, answer) = database.send("PUT", "/file", Plain::with(schema).bytes());
+        assert_eq!(status, 400, "{schema}: {answer:?}");
+    }
+}
+
+#[test]
+fn the_endless_check_of_a_file_ends_with_its_caller() {
+    let database = Database::new();
+    // SQLite compares the index of `f` with all rows of the view.
+    let endless = Plain::with(
+        "CREATE VIEW v AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i AS rowid, '' AS x FROM n;
+         CREATE VIRTUAL TABLE f USING fts4(x, content=v)",
+    );
+    let refused = replace(&database.service, endless.file, Caller::new());
+    assert!(refused.is_err());
 }
 
 /// Returns a valid file with a random header and random rows.

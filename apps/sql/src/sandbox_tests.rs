@@ -1,0 +1,122 @@
+//! Statements reach nothing but the database.
+
+use rusqlite::Connection;
+use serde_json::{Value, json};
+
+use crate::session_tests::{Database, ask, code};
+
+impl Database {
+    /// Returns the code with which a statement with one bound text fails.
+    fn code_with(&self, sql: &str, text: &str) -> Value {
+        let statement = json!({ "sql": sql, "args": [{ "type": "text", "value": text }] });
+        let call = json!({ "requests": [{ "type": "execute", "stmt": statement }] });
+        let (_, answer) = self.send("POST", "/v2/pipeline", call.to_string());
+        let answer: Value = serde_json::from_slice(&answer).expect("it is JSON");
+        answer["results"][0]["error"]["code"].clone()
+    }
+}
+
+#[test]
+fn no_statement_reads_or_sets_an_address_in_memory() {
+    let database = Database::new();
+    for (sql, text) in [
+        ("SELECT fts3_tokenizer(?)", "simple"),
+        ("SELECT FTS3_Tokenizer('mine', ?)", "AAAAAAAA"),
+    ] {
+        assert_eq!(database.code_with(sql, text), "SQLITE_AUTH", "{sql}");
+    }
+    // This table binds each new value, and passes it to the function.
+    let table = "CREATE VIRTUAL TABLE f USING fts4(x, compress=fts3_tokenizer, uncompress=hex)";
+    let mut client = database.session();
+    assert_eq!(code(&mut client, table), None);
+    assert!(code(&mut client, "INSERT INTO f VALUES ('simple')").is_some());
+}
+
+/// A new version of SQLite may bring more of them.
+#[test]
+fn all_functions_that_sqlite_marks_as_dangerous_are_refused() {
+    const DIRECT_ONLY: u32 = 0x8_0000;
+    let plain = Connection::open_in_memory().expect("there is memory");
+    let list = "SELECT name, abs(narg) FROM pragma_function_list WHERE flags & ?";
+    let mut list = plain.prepare(list).expect("it is right");
+    let functions = list.query_map([DIRECT_ONLY], |row| <(String, u8)>::try_from(row));
+    let functions = Vec::from_iter(functions.expect("they are read").flatten());
+    assert!(!functions.is_empty());
+    let database = Database::new();
+    for (name, count) in functions {
+        let sql = format!("SELECT {name}({})", vec!["1"; count.into()].join(", "));
+        let refused = code(&mut database.session(), &sql);
+        assert_eq!(refused, Some("SQLITE_AUTH"), "{sql}");
+    }
+}
+
+#[test]
+fn no_statement_opens_another_file() {
+    let (database, dir) = (Database::new(), tempfile::tempdir().expect("a directory"));
+    let file = format!("file:{}/other?mode=rwc", dir.path().display());
+    for sql in ["ATTACH ? AS other", "ATTACH ? || '' AS other", "DETACH ?"] {
+        assert_eq!(database.code_with(sql, &file), "SQLITE_AUTH", "{sql}");
+    }
+    assert!(database.code_with("VACUUM INTO ?", &file).is_string());
+    assert_eq!(dir.path().read_dir().expect("it is there").count(), 0);
+}
+
+#[test]
+fn no_statement_writes_a_page_or_the_schema_directly() {
+    let database = Database::new();
+    for sql in [
+        "UPDATE sqlite_dbpage SET data = zeroblob(4096) WHERE pgno = 2",
+        "CREATE VIRTUAL TABLE pages USING sqlite_dbpage",
+        "PRAGMA writable_schema = ON",
+        "DELETE FROM sqlite_schema",
+    ] {
+        assert!(code(&mut database.session(), sql).is_some(), "{sql}");
+    }
+}
+
+#[test]
+fn a_view_that_checks_itself_does_not_overflow_the_stack() {
+    let database = Database::new();
+    let mut client = database.session();
+    let views = "CREATE TABLE r_rowid (a, b); CREATE VIEW r AS SELECT rtreecheck('r'), 1, 2;
+         CREATE VIEW r_node AS SELECT 1 AS nodeno, rtreecheck('r') AS data";
+    assert_eq!(client.execute_all(views), Ok(()));
+    assert_eq!(code(&mut client, "SELECT * FROM r"), Some("SQLITE_AUTH"));
+}
+
+#[test]
+fn a_pattern_with_many_wildcards_does_not_overflow_the_stack() {
+    let database = Database::new();
+    let mut client = database.session();
+    for (operator, part) in [("LIKE", "%a"), ("GLOB", "*a")] {
+        let sql = |count| {
+            format!(
+                "SELECT '{}' {operator} '{}'",
+                "a".repeat(count),
+                part.repeat(count)
+            )
+        };
+        assert_eq!(ask(&mut client, &sql(2_500)), Ok(vec![1]));
+        assert_eq!(code(&mut client, &sql(24_000)), Some("SQLITE_UNKNOWN"));
+    }
+}
+
+#[test]
+fn searches_work_also_in_views_and_triggers() {
+    let database = Database::new();
+    let mut client = database.session();
+    for module in ["fts4", "FTS5"] {
+        let made = client.execute_all(&format!(
+            "CREATE VIRTUAL TABLE f USING {module}(x);
+             CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT INTO f VALUES (new.x); END;
+             CREATE VIEW v AS SELECT rowid AS id FROM f WHERE f MATCH 'word';
+             INSERT INTO t VALUES ('a word'); ANALYZE; REINDEX; ALTER TABLE t RENAME x TO x"
+        ));
+        assert_eq!(made, Ok(()), "{module}");
+        let (_, backup) = database.send("GET", "/file", ());
+        assert_eq!(database.send("PUT", "/file", backup).0, 204);
+        assert_eq!(ask(&mut client, "SELECT id FROM v"), Ok(vec![1]));
+        let dropped = client.execute_all("DROP VIEW v; DROP TRIGGER g; DROP TABLE f");
+        assert_eq!(dropped, Ok(()));
+    }
+}
