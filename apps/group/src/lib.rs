@@ -1,10 +1,12 @@
 //! The parts that all apps use: the options of a replica, its port for clients, and three replicas on one machine.
 
+mod hang_up;
 mod metrics;
 mod options;
 mod port;
 mod process;
 mod replace;
+mod seldom;
 mod skip;
 mod three;
 mod web;
@@ -13,11 +15,13 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
+pub use hang_up::WatchedStream;
 pub use metrics::{METRICS_TYPE, metrics};
 pub use options::ReplicaOptions;
 pub use port::Port;
 pub use process::end_process_with;
 pub use replace::ReplaceOptions;
+pub use seldom::Seldom;
 pub use skip::SkipOptions;
 pub use three::ThreeOptions;
 pub use web::WebOptions;

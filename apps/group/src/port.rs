@@ -8,7 +8,9 @@ use std::time::Duration;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
+
+use crate::seldom::Seldom;
 
 /// The files that are left to the replica: its log, its snapshots and the connections to other replicas. If only a few may be open,
 /// it is half of them.
@@ -29,7 +31,7 @@ const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration:
 #[derive(Debug)]
 pub struct Port {
     listener: TcpListener,
-    said: Option<Instant>,
+    log: Seldom,
 }
 
 impl Port {
@@ -45,7 +47,7 @@ impl Port {
         SockRef::from(&listener).listen(WAITING_MAX)?;
         Ok(Self {
             listener,
-            said: None,
+            log: Seldom::every(SILENCE),
         })
     }
 
@@ -65,17 +67,11 @@ impl Port {
                 // The client has gone before it was accepted.
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
                 Err(error) => {
-                    self.say(&error);
+                    self.log
+                        .say(format_args!("new clients have to wait: {error}"));
                     sleep(PAUSE).await;
                 }
             }
-        }
-    }
-
-    fn say(&mut self, error: &io::Error) {
-        if self.said.is_none_or(|said| said.elapsed() > SILENCE) {
-            self.said = Some(Instant::now());
-            eprintln!("new clients have to wait: {error}");
         }
     }
 }

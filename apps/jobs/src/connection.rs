@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use apps_group::Seldom;
 #[cfg(target_os = "linux")]
 use socket2::SockRef;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader, BufWriter};
@@ -26,6 +27,9 @@ const BUFFER_BYTES: usize = 1 << 10;
 /// quarter of an hour.
 #[cfg(target_os = "linux")]
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// Each request can fail, for example while a disk is full.
+static FAILED: Seldom = Seldom::every(Duration::from_secs(60));
 
 /// The answer to a request.
 type Answer = Vec<u8>;
@@ -75,7 +79,7 @@ impl Connection {
             let answer = match request {
                 Ok(Request::Quit) => break,
                 Ok(request) => self.answer(request).await.unwrap_or_else(|failure| {
-                    eprintln!("a request has failed: {failure}");
+                    FAILED.say(format_args!("a request has failed: {failure}"));
                     line(failure.answer())
                 }),
                 Err(malformed) => line(malformed.answer()),

@@ -1,7 +1,11 @@
 //! The bodies of requests, within limits of size, memory and time.
 
+use std::io::Read;
+
 use axum::body::Body;
+use axum::http::header::CONTENT_ENCODING;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use futures_util::StreamExt;
 use tokio::time::timeout;
 
@@ -12,20 +16,64 @@ use crate::room::Share;
 /// The largest request with lines, in bytes after it is decompressed.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// Reads a whole body. With gzip or deflate, the decompressed bytes count.
+/// Reads a whole body. Decompresses gzip and deflate, and then removes the header that names them.
 ///
 /// # Errors
 /// If it is too large, finds no room, doesn't arrive in time, or can't be decompressed.
-pub async fn read(body: Body, bytes_max: usize, share: &mut Share) -> Result<Vec<u8>, Refused> {
+pub async fn read(
+    headers: &mut HeaderMap,
+    body: Body,
+    bytes_max: usize,
+    share: &mut Share,
+) -> Result<Vec<u8>, Refused> {
+    let body = receive(body, bytes_max, share).await?;
+    let mut rest = &body[..];
+    let plain = match header_value(headers, CONTENT_ENCODING)? {
+        // A body of gzip may have several members. The layer of `tower-http` drops all but the first.
+        "gzip" => inflate(MultiGzDecoder::new(&mut rest), bytes_max, share)?,
+        "deflate" => inflate(ZlibDecoder::new(&mut rest), bytes_max, share)?,
+        _ => return Ok(body),
+    };
+    if !rest.is_empty() {
+        return Err(Refused::bad("the body goes on after its compressed data"));
+    }
+    headers.remove(CONTENT_ENCODING);
+    Ok(plain)
+}
+
+fn inflate(
+    mut decoder: impl Read,
+    bytes_max: usize,
+    share: &mut Share,
+) -> Result<Vec<u8>, Refused> {
+    let (mut part, mut bytes) = ([0; 16 << 10], Vec::new());
+    loop {
+        match decoder.read(&mut part).map_err(Refused::bad)? {
+            0 => return Ok(bytes),
+            count => append(&mut bytes, &part[..count], bytes_max, share)?,
+        }
+    }
+}
+
+fn append(
+    bytes: &mut Vec<u8>,
+    part: &[u8],
+    bytes_max: usize,
+    share: &mut Share,
+) -> Result<(), Refused> {
+    if bytes.len() + part.len() > bytes_max {
+        return Err(too_large(bytes_max));
+    }
+    share.grow(part.len()).map_err(Refused::unavailable)?;
+    bytes.extend_from_slice(part);
+    Ok(())
+}
+
+async fn receive(body: Body, bytes_max: usize, share: &mut Share) -> Result<Vec<u8>, Refused> {
     let read = async {
         let (mut parts, mut bytes) = (body.into_data_stream(), Vec::new());
         while let Some(part) = parts.next().await {
-            let part = part.map_err(Refused::bad)?;
-            if bytes.len() + part.len() > bytes_max {
-                return Err(too_large(bytes_max));
-            }
-            share.grow(part.len()).map_err(Refused::unavailable)?;
-            bytes.extend_from_slice(&part);
+            append(&mut bytes, &part.map_err(Refused::bad)?, bytes_max, share)?;
         }
         Ok(bytes)
     };

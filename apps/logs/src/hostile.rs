@@ -1,12 +1,13 @@
 //! Clients that send too much, too little, or something else. The others go on.
 
+use std::future::pending;
 use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use flate2::Compression;
-use flate2::write::GzEncoder;
+use flate2::write::{GzEncoder, ZlibEncoder};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::oneshot;
 use tokio::time::{pause, sleep, timeout};
@@ -36,7 +37,7 @@ async fn connect(client: &Client, sent: &str) -> DuplexStream {
         is_relp_local: false,
     };
     let (mut ours, theirs) = duplex(4_096);
-    tokio::spawn(server.answer(theirs, ([127, 0, 0, 1], 1).into()));
+    tokio::spawn(server.answer(theirs, ([127, 0, 0, 1], 1).into(), pending()));
     // The server may hang up before the end.
     let _ = ours.write_all(sent.as_bytes()).await;
     ours
@@ -154,6 +155,34 @@ async fn the_decompressed_size_counts_and_the_login_comes_first() {
         let headers = [JSON, ("content-encoding", "gzip"), ("authorization", login)];
         assert_eq!(client.post("push", &headers, &bomb).await.0, status);
     }
+}
+
+#[tokio::test]
+async fn no_part_of_a_compressed_body_is_dropped() {
+    let client = Client::new();
+    let body = |text| line("mail", client.service.time(), text).to_string();
+    let gzip = |part: &str| {
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+        gzip.write_all(part.as_bytes()).unwrap();
+        gzip.finish().unwrap()
+    };
+    let deflate = |part: &str| {
+        let mut deflate = ZlibEncoder::new(Vec::new(), Compression::fast());
+        deflate.write_all(part.as_bytes()).unwrap();
+        deflate.finish().unwrap()
+    };
+    let one = body("one");
+    for (encoding, parts, status) in [
+        ("gzip", [gzip(&one[..9]), gzip(&one[9..])], 204),
+        ("gzip", [gzip(&body("two")), b"more".to_vec()], 400),
+        ("deflate", [deflate(&body("three")), Vec::new()], 204),
+        ("deflate", [deflate(&body("four")), deflate("more")], 400),
+    ] {
+        let headers = [JSON, ("content-encoding", encoding)];
+        let answer = client.post("push", &headers, &parts.concat()).await;
+        assert_eq!(answer.0, status, "{encoding}: {}", answer.1);
+    }
+    assert_eq!(client.texts().await, ["one", "three"]);
 }
 
 #[tokio::test]

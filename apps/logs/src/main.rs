@@ -49,7 +49,6 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post};
 use clap::Parser;
 use mimalloc::MiMalloc;
-use tower_http::decompression::RequestDecompressionLayer;
 
 use crate::logs::Keep;
 use crate::port::Server;
@@ -183,9 +182,7 @@ fn router(service: Arc<Service>, users: Option<Users>) -> Router {
     let mut router = Router::new()
         .nest("/loki/api/v1", api)
         .route("/otlp/v1/logs", post(otlp::export))
-        .route("/metrics", get(status::metrics))
-        // `push` decompresses snappy itself.
-        .layer(RequestDecompressionLayer::new().pass_through_unaccepted(true));
+        .route("/metrics", get(status::metrics));
     if let Some(users) = users {
         router = router.layer(from_fn_with_state(Arc::new(users), users::check));
     }

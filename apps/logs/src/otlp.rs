@@ -26,11 +26,11 @@ const PROTOBUF: &str = "application/x-protobuf";
 /// Adds the lines of a request. If some can't be taken, the answer says so, and the exporter logs it.
 pub async fn export(
     State(service): State<Arc<Service>>,
-    headers: HeaderMap,
+    mut headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refused> {
     let mut share = service.room.share();
-    let body = body::read(body, BODY_BYTES_MAX, &mut share).await?;
+    let body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut share).await?;
     let (format, now) = (Format::of(&headers)?, service.time());
     let parse = move |body: &[u8]| lines::streams(format.decode(body)?, now);
     let refusal = store(&service, body, share, parse).await?;

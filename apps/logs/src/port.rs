@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::Port;
+use apps_group::{Port, Seldom, WatchedStream};
 use axum::Router;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -23,6 +23,9 @@ use crate::service::Service;
 pub const SILENCE_MAX: Duration = Duration::from_secs(120);
 /// The largest head of a request, in bytes. Anybody can send one, also without a login.
 const HEAD_BYTES_MAX: usize = 128 << 10;
+
+/// Anybody can open a connection of syslog, and break it.
+static BROKEN: Seldom = Seldom::every(Duration::from_secs(60));
 
 /// Answers all who connect.
 #[derive(Clone)]
@@ -47,15 +50,18 @@ impl Server {
             // An answer stays in memory until its client has read it. This fails only if the client has gone.
             #[cfg(target_os = "linux")]
             let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE_MAX));
-            tokio::spawn(self.clone().answer(stream, from));
+            let stream = WatchedStream::new(stream);
+            let hung_up = stream.hung_up();
+            tokio::spawn(self.clone().answer(stream, from, hung_up));
         }
     }
 
-    /// Answers one client until it goes, or is silent for too long.
+    /// Answers one client until it goes, or is silent for too long. A request of HTTP also ends with `hung_up`.
     pub async fn answer(
         self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         from: SocketAddr,
+        hung_up: impl Future<Output = ()>,
     ) {
         // Reads that are larger than this buffer go past it.
         let mut stream = BufReader::with_capacity(1, stream);
@@ -70,11 +76,16 @@ impl Server {
             let router = TowerToHyperService::new(self.router);
             let connection = http.serve_connection(TokioIo::new(stream), router);
             // Clients that vanish are no failure of ours.
-            let _ = connection.with_upgrades().await;
+            tokio::select! {
+                _ = connection.with_upgrades() => {}
+                () = hung_up => {}
+            }
         } else if self.is_relp_local && !from.ip().to_canonical().is_loopback() {
-            eprintln!("{from} sends syslog, which has no login, so it must come from here");
+            BROKEN.say(format_args!(
+                "{from} sends syslog, which has no login, so it must come from here"
+            ));
         } else if let Err(error) = relp::serve(&self.service, stream).await {
-            eprintln!("the connection of {from} ends: {error}");
+            BROKEN.say(format_args!("the connection of {from} ends: {error}"));
         }
     }
 }

@@ -19,11 +19,11 @@ use crate::store::store;
 /// Adds the lines of a request.
 pub async fn push(
     State(service): State<Arc<Service>>,
-    headers: HeaderMap,
+    mut headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Refused> {
     let mut share = service.room.share();
-    let mut body = body::read(body, BODY_BYTES_MAX, &mut share).await?;
+    let mut body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut share).await?;
     let is_json = header_value(&headers, header::CONTENT_TYPE)?.starts_with("application/json");
     if is_snappy(&headers, is_json)? {
         body = decompress(&body, &mut share)?;

@@ -1,4 +1,4 @@
-//! Web pages can't make a browser send or read lines.
+//! The program's port: web pages can't make a browser send or read lines, and strangers can't fill the log.
 
 #[path = "../../group/tests/common/program.rs"]
 mod program;
@@ -24,4 +24,13 @@ fn foreign_web_pages_are_refused() {
     assert_eq!(logs.status(tail, &web_socket), Some(403));
     assert_eq!(logs.status("GET /metrics", &["Host: evil.test"]), Some(403));
     assert_eq!(logs.status("GET /metrics", &["Host: logs.test"]), Some(200));
+}
+
+#[test]
+fn broken_connections_of_syslog_do_not_fill_the_log() {
+    let logs = Program::start(env!("CARGO_BIN_EXE_logs"), &[]);
+    for _ in 0..20 {
+        assert_eq!(logs.status("1 syslog no-length", &[]), None);
+    }
+    assert!(logs.log().matches("this is not RELP").count() <= 1);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use apps_group::Port;
+use apps_group::{Port, WatchedStream};
 use axum::Router;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -21,7 +21,15 @@ pub async fn serve(mut port: Port, pages: Router) -> ! {
     loop {
         let (stream, _) = port.accept().await;
         let pages = TowerToHyperService::new(pages.clone());
-        // Clients that vanish are no failure of ours.
-        tokio::spawn(http.serve_connection(TokioIo::new(stream), pages));
+        let stream = WatchedStream::new(stream);
+        let hung_up = stream.hung_up();
+        let connection = http.serve_connection(TokioIo::new(stream), pages);
+        tokio::spawn(async {
+            // Clients that vanish are no failure of ours.
+            tokio::select! {
+                _ = connection => {}
+                () = hung_up => {}
+            }
+        });
     }
 }

@@ -3,6 +3,9 @@
 #[path = "../../group/tests/common/program.rs"]
 mod program;
 
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+
 use program::Program;
 
 const SQL: &str = env!("CARGO_BIN_EXE_sql");
@@ -24,4 +27,21 @@ fn the_head_of_a_request_has_a_bound() {
     let status = |bytes| sql.status("GET /v2", &[&format!("Cookie: {}", "x".repeat(bytes))]);
     assert_eq!(status(30_000), Some(200));
     assert!(matches!(status(350_000), Some(431) | None));
+}
+
+#[test]
+fn a_byte_after_a_call_does_not_hide_that_its_caller_has_left() {
+    let sql = Program::start(SQL, &[]);
+    let endless =
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
+    let body = format!(r#"{{"requests":[{{"type":"sequence","sql":"{endless}"}}]}}"#);
+    let length = body.len();
+    let call = format!("POST /v2/pipeline HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{body}G");
+    let mut caller = TcpStream::connect(sql.address).expect("it listens");
+    caller.write_all(call.as_bytes()).expect("it is sent");
+    caller.shutdown(Shutdown::Write).expect("it is open");
+    // A call that goes on is answered when its statement's time is over.
+    let mut answer = String::new();
+    let _ = caller.read_to_string(&mut answer);
+    assert_eq!(answer, "");
 }

@@ -1,5 +1,9 @@
 //! One replica of an app that speaks HTTP, in a process of its own. The tests of the apps include this file.
 
+// Each test uses only a part of this file.
+#![allow(dead_code)]
+
+use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
@@ -10,8 +14,8 @@ use tempfile::TempDir;
 
 pub struct Program {
     process: Child,
-    address: SocketAddr,
-    _directory: TempDir,
+    pub address: SocketAddr,
+    directory: TempDir,
 }
 
 impl Program {
@@ -23,18 +27,19 @@ impl Program {
             .map(|listener| listener.local_addr().expect("it is bound"));
         let process = Command::new(path)
             .args(["serve", "--with-parent", "--data-dir"])
-            .arg(directory.path())
+            .arg(directory.path().join("data"))
             .args([
                 format!("--listen={address}"),
                 format!("--members=1={peers}"),
             ])
             .args(flags)
             .stdin(Stdio::piped())
+            .stderr(File::create(directory.path().join("log")).expect("a file"))
             .spawn();
         let mut program = Self {
             process: process.expect("it starts"),
             address,
-            _directory: directory,
+            directory,
         };
         while TcpStream::connect(address).is_err() {
             assert!(
@@ -44,6 +49,11 @@ impl Program {
             thread::sleep(Duration::from_millis(10));
         }
         program
+    }
+
+    /// Returns what the program has written to its log.
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
     /// Sends a request with these lines as its headers. Returns the status of the answer, or `None` if the program hangs up.
@@ -63,5 +73,6 @@ impl Drop for Program {
     fn drop(&mut self) {
         // `wait` closes the program's input, and that ends it.
         let _ = self.process.wait();
+        eprint!("{}", self.log());
     }
 }
