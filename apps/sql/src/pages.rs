@@ -185,7 +185,7 @@ pub fn write(
 ) -> Result<bool, PagesError> {
     let mut first = read(connection, 1)?.unwrap_or_else(|| vec![0; PAGE_BYTES]);
     let encoding = Field::Encoding.get(&first);
-    let write = "INSERT INTO sqlite_dbpage (pgno, data) VALUES (?, ?)";
+    let write = "INSERT INTO main.sqlite_dbpage (pgno, data) VALUES (?, ?)";
     let mut write = connection.prepare_cached(write)?;
     for page in pages {
         let page = page?;
@@ -204,7 +204,7 @@ pub fn write(
 }
 
 fn read(connection: &Connection, number: u32) -> rusqlite::Result<Option<Vec<u8>>> {
-    let read = "SELECT data FROM sqlite_dbpage WHERE pgno = ?";
+    let read = "SELECT data FROM main.sqlite_dbpage WHERE pgno = ?";
     let mut read = connection.prepare_cached(read)?;
     read.query_row([number], |row| row.get(0)).optional()
 }
