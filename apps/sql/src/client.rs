@@ -14,8 +14,8 @@ use crate::turns::lock;
 
 /// The longest time that a statement may take.
 const STATEMENT_MAX: Duration = Duration::from_secs(30);
-/// SQLite asks so often, in its own steps, whether a statement should end.
-pub const STEPS: i32 = 10_000;
+/// SQLite asks so often, in its own steps, whether a statement should end. One step can be a slow function.
+pub const STEPS: i32 = 100;
 /// The settings that change what later statements do, each with its value on a new connection.
 const SETTINGS: &[(&str, bool)] = &[
     ("PRAGMA defer_foreign_keys", false),

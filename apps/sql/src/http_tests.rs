@@ -14,6 +14,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tower::ServiceExt;
 
+use crate::client::Caller;
+use crate::failure::Failure;
 use crate::http::pages;
 use crate::session_tests::{Database, code, pipeline};
 use crate::streams::Streams;
@@ -52,6 +54,18 @@ fn an_endless_statement_ends_with_its_caller() {
         None
     );
     assert_eq!(database.rows(), [1, 3]);
+}
+
+/// Each step can be a slow function.
+#[test]
+fn a_statement_makes_few_steps_after_its_caller_has_left() {
+    let database = Database::new();
+    let (connection, watched) = database.service.open().expect("it opens");
+    watched.work_for(Caller::new());
+    let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 50) SELECT count(*) FROM n";
+    let result = watched.for_client(|| connection.query_row(sql, [], |_| Ok(())));
+    let code = result.map_err(|error| Failure::from(error).code);
+    assert_eq!(code, Err("SQLITE_INTERRUPT"));
 }
 
 #[test]
