@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use http_body::{Body as HttpBody, Frame};
 use little_raft_api::etcdserverpb::TxnRequest;
 use little_raft_api::etcdserverpb::request_op::Request as Op;
@@ -294,8 +294,10 @@ impl Answer {
                 Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
             }
         }
-        let length = self.rest.len().min(PIECE_BYTES);
-        Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(length)))))
+        // HTTP/2 keeps a piece until the client reads it. A slice would keep the whole answer in memory, also after it was given up.
+        let piece = Bytes::copy_from_slice(&self.rest[..self.rest.len().min(PIECE_BYTES)]);
+        self.rest.advance(piece.len());
+        Poll::Ready(Some(Ok(Frame::data(piece))))
     }
 }
 
@@ -381,6 +383,17 @@ mod tests {
         assert_eq!(taken.len(), ALL_KIB / 1024);
         assert!(first.try_take(0).is_none());
         first.take_for_keys(ONE_KEY_KIB).await;
+    }
+
+    #[tokio::test]
+    async fn an_unread_piece_keeps_no_more_of_its_answer_in_memory() {
+        let answer = Bytes::from(vec![0; MIB as usize]);
+        let taken = Room::new().try_take(MIB).expect("all is free");
+        let mut body = Held::new(Body::from(answer.clone()), taken);
+        let piece = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
+        drop(body);
+        assert!(answer.is_unique());
+        assert!(matches!(piece, Some(Ok(_))));
     }
 
     #[tokio::test(start_paused = true)]
