@@ -9,11 +9,10 @@ use rusqlite::limits::Limit;
 
 /// The longest pattern of `LIKE` and `GLOB`, in bytes. SQLite calls itself for each wildcard, and its own limit overflows the stack.
 const PATTERN_BYTES_MAX: i32 = 5_000;
-/// These functions are refused.
+/// These functions are refused. SQLite itself refuses `load_extension`, with the error that clients know from libSQL.
 const FUNCTIONS_REFUSED: &[&str] = &[
     // It tells and sets addresses of code. No setting turns that off for bound values.
     "fts3_tokenizer",
-    "load_extension",
     "sqlite_log",
     // These are for debugging. A view can make the first call itself until the stack overflows.
     "rtreecheck",

@@ -46,7 +46,9 @@ fn all_functions_that_sqlite_marks_as_dangerous_are_refused() {
     for (name, count) in functions {
         let sql = format!("SELECT {name}({})", vec!["1"; count.into()].join(", "));
         let refused = code(&mut database.session(), &sql);
-        assert_eq!(refused, Some("SQLITE_AUTH"), "{sql}");
+        // `compat/beside.py` compares the reason for this one with libSQL's.
+        let by_sqlite = (name == "load_extension").then_some("SQLITE_UNKNOWN");
+        assert_eq!(refused, by_sqlite.or(Some("SQLITE_AUTH")), "{sql}");
     }
 }
 
