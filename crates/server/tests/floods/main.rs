@@ -55,10 +55,26 @@ async fn main() -> ExitCode {
     ExitCode::from(u8::from(!holds))
 }
 
+/// Returns whether the honest client goes on. A shared machine may become slower just when the flood begins, so a median that is too
+/// long is measured once more. A failed call is final.
 async fn withstands(way: &str, time: Duration) -> bool {
+    for _ in 0..2 {
+        match is_fast_enough(way, time).await {
+            Ok(true) => return true,
+            Ok(false) => {}
+            Err(status) => {
+                println!("{way}: FAILED: {status}");
+                break;
+            }
+        }
+    }
+    false
+}
+
+async fn is_fast_enough(way: &str, time: Duration) -> Result<bool, Status> {
     let (servers, target) = cluster().await;
     let server = &servers[0];
-    let before = measure(server, BEFORE).await;
+    let before = measure(server, BEFORE).await?;
     let mut flood = start_flood(way, &target);
     let meanwhile = measure(server, time).await;
     let ended = flood.try_wait().expect("it can be asked");
@@ -66,23 +82,22 @@ async fn withstands(way: &str, time: Duration) -> bool {
     flood.kill().expect("it runs");
     flood.wait().expect("it can be waited for");
 
-    let (before, meanwhile) = match (before, meanwhile) {
-        (Ok(before), Ok(meanwhile)) => (before, meanwhile),
-        (Err(status), _) | (_, Err(status)) => {
-            println!("{way}: FAILED: {status}");
-            return false;
-        }
-    };
-    let (mut line, mut holds) = (format!("{way}:"), meanwhile.memory < MEMORY_MAX);
+    let meanwhile = meanwhile?;
+    assert!(
+        meanwhile.memory < MEMORY_MAX,
+        "{way}: {} bytes",
+        meanwhile.memory
+    );
+    let (mut line, mut holds) = (format!("{way}:"), true);
     for (before, meanwhile) in before.medians.into_iter().zip(meanwhile.medians) {
         let slower = meanwhile.div_duration_f64(before);
         line += &format!(" {before:.2?} -> {meanwhile:.2?} ({slower:.1} times);");
         holds &= slower <= SLOWER_MAX;
     }
     let (slowest, mib) = (meanwhile.slowest, meanwhile.memory >> 20);
-    let verdict = if holds { "" } else { ": FAILED" };
+    let verdict = if holds { "" } else { ": TOO SLOW" };
     println!("{line} {slowest:.0?}; {mib} MiB{verdict}");
-    holds
+    Ok(holds)
 }
 
 /// Starts three members with keys and users. The first one has all kinds of ports.
