@@ -124,13 +124,12 @@ impl Unfinished {
                 () = call.ended.notified() => {}
             }
             // The rest is read, too. The HTTP library takes frames for a dropped body as errors, and ends a connection after many.
-            while let Ok(Some(Ok(_))) = timeout(REST_TIMEOUT, body.next()).await {
-                consume_budget().await;
-            }
+            while let Ok(Some(Ok(_))) = timeout(REST_TIMEOUT, body.next()).await {}
         };
         (Body::from_stream(messages), reader)
     }
 
+    /// Takes all bytes that have come, without a pause. Otherwise it could fall behind the connection on a busy machine.
     async fn read(
         &self,
         body: &mut Fuse<BodyDataStream>,
@@ -148,7 +147,6 @@ impl Unfinished {
                     return Err(too_many_requests());
                 }
             }
-            consume_budget().await;
         }
         Ok(())
     }

@@ -192,7 +192,8 @@ fn bursts_of_tiny_frames_without_a_login_leave_little_memory_taken() {
         }
     }
     let taken = server.memory().saturating_sub(before) >> 20;
-    assert!(taken < 4 * CONNECTIONS, "{taken} MiB");
+    // Each burst takes 25 MiB if it is read at once.
+    assert!(taken < 12 * CONNECTIONS, "{taken} MiB");
 }
 
 #[test]
