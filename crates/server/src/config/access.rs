@@ -7,7 +7,7 @@ use super::listed;
 /// The restrictions of the client ports.
 #[derive(Args, Clone, Debug)]
 pub struct AccessArgs {
-    /// Web pages whose scripts may ask this server, like https://app.example.com, separated by commas; * stands for all [default: none]
+    /// Web pages whose scripts may ask this server, like `https://app.example.com`, separated by commas; * stands for all [default: none]
     #[arg(long)]
     pub cors: Option<String>,
     /// Host names by which clients may ask with HTTP and without TLS, separated by commas; * stands for all [default: all; for
