@@ -101,3 +101,41 @@ fn a_storage_that_contradicts_itself_is_refused_and_the_part_is_named() {
     let replica = start(&storage, |_| {}).expect("nothing has changed");
     assert_eq!(outcome(replica.propose("more")), Ok(6));
 }
+
+/// A storage that gives out the same snapshots each time, so that their owners can be counted.
+struct Counted(MemoryStorage, Arc<dyn SnapshotFiles>);
+
+impl Storage for Counted {
+    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.0, founding)
+    }
+
+    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
+        self.0.append(writes)
+    }
+
+    fn reader(&self) -> Arc<dyn LogReader> {
+        self.0.reader()
+    }
+
+    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
+        self.1.clone()
+    }
+}
+
+/// A database can be opened only once at a time.
+#[test]
+fn a_replica_that_has_stopped_keeps_no_part_of_its_storage() {
+    let _bound = Bound::new();
+    let storage = MemoryStorage::new();
+    let snapshots = storage.snapshots();
+    let replica = Replica::builder(1)
+        .members([(1, "")])
+        .storage(Counted(storage, snapshots.clone()))
+        .cluster(MemoryCluster::new().link(1))
+        .start(Journal::default())
+        .expect("it starts");
+    assert_eq!(outcome(replica.propose("first")), Ok(1));
+    replica.stop().wait().expect("it stops in order");
+    assert_eq!(Arc::strong_count(&snapshots), 1);
+}

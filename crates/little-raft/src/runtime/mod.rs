@@ -49,7 +49,6 @@ use crate::pending::{Answer, Paused};
 use crate::skip::Notes;
 use crate::state_machine::StateMachine;
 use crate::status::{ApplierProgress, Board};
-use crate::storage::SnapshotFiles;
 
 /// Keeps a part of the replica's record. An error is no reason to stop.
 pub(crate) type RecordKeeper = Box<dyn FnMut(Recording) -> io::Result<()> + Send>;
@@ -64,6 +63,8 @@ const OUTSIDE: Limits = Limits {
 };
 
 /// The state that the threads of one replica share with each other and with its users.
+///
+/// It has no part of the storage. Users keep it after the end, and they may open the storage again by then.
 pub(crate) struct Runtime<M: StateMachine> {
     inbox: Queue<Input<M>>,
     log: Queue<Write>,
@@ -71,7 +72,6 @@ pub(crate) struct Runtime<M: StateMachine> {
     files: Queue<FileWork>,
     record: Queue<Recording>,
     pub(crate) board: Arc<Board>,
-    snapshots: Arc<dyn SnapshotFiles>,
     /// The size of the pieces in which snapshots are sent.
     piece_bytes: usize,
     observer: Observer,
@@ -115,7 +115,6 @@ impl<M: StateMachine> Runtime<M> {
             files: Queue::new(OUTSIDE),
             record: Queue::new(OUTSIDE),
             board: Arc::new(Board::new(engine.raft(), progress, engine.time_ahead())),
-            snapshots,
             piece_bytes,
             observer,
             callers: OnceLock::new(),
@@ -129,7 +128,7 @@ impl<M: StateMachine> Runtime<M> {
             .spawn("raft-log", |runtime| workers::write_log(runtime, log))
             .and_then(|()| {
                 runtime.spawn("raft-apply", move |it| {
-                    workers::apply(it, applier, notes.as_ref())
+                    workers::apply(it, applier, &snapshots, notes.as_ref())
                 })
             })
             .and_then(|()| runtime.spawn("raft-files", |it| workers::keep_files(it, files)))

@@ -17,7 +17,7 @@ use crate::error::StopReason;
 use crate::event::Event;
 use crate::skip::Notes;
 use crate::state_machine::StateMachine;
-use crate::storage;
+use crate::storage::{self, SnapshotFiles};
 
 /// How long to wait before a full storage is tried again.
 const RETRY_FULL: Duration = Duration::from_millis(200);
@@ -92,12 +92,13 @@ pub(super) fn keep_record<M: StateMachine>(
 pub(super) fn apply<M: StateMachine>(
     runtime: &Arc<Runtime<M>>,
     mut applier: Applier<M>,
+    snapshots: &Arc<dyn SnapshotFiles>,
     notes: Option<&Notes>,
 ) -> Result<(), StopReason> {
     let mut works = VecDeque::new();
     let outcome = catch_unwind(AssertUnwindSafe(|| match notes {
         Some(notes) if !skipping::prepare(runtime, &mut applier, notes)? => Ok(()),
-        _ => apply_all(runtime, &mut applier, &mut works),
+        _ => apply_all(runtime, &mut applier, snapshots, &mut works),
     }));
     let reason = match outcome.map_err(|panic| panicked(&*panic)) {
         Ok(Ok(())) => return Ok(()),
@@ -119,13 +120,14 @@ pub(super) fn apply<M: StateMachine>(
 fn apply_all<M: StateMachine>(
     runtime: &Arc<Runtime<M>>,
     applier: &mut Applier<M>,
+    snapshots: &Arc<dyn SnapshotFiles>,
     works: &mut VecDeque<ApplyWork<M>>,
 ) -> Result<(), StopReason> {
     while let Some(taken) = runtime.apply.take(Duration::MAX) {
         *works = taken;
         while let Some(work) = works.pop_front() {
             let done = applier.run(work)?;
-            report(runtime, done);
+            report(runtime, snapshots, done);
         }
     }
     // In an orderly end, what is committed is still applied, and answered.
@@ -136,7 +138,11 @@ fn apply_all<M: StateMachine>(
     Ok(())
 }
 
-fn report<M: StateMachine>(runtime: &Arc<Runtime<M>>, done: Done<M>) {
+fn report<M: StateMachine>(
+    runtime: &Arc<Runtime<M>>,
+    snapshots: &Arc<dyn SnapshotFiles>,
+    done: Done<M>,
+) {
     if let Some(applied) = done.applied {
         runtime.inbox.push(Input::Applied(applied));
     }
@@ -149,15 +155,20 @@ fn report<M: StateMachine>(runtime: &Arc<Runtime<M>>, done: Done<M>) {
     }
     match done.job {
         None => {}
-        Some(Job::Save(base, whole)) => save(runtime, base, whole),
+        Some(Job::Save(base, whole)) => save(runtime, snapshots.clone(), base, whole),
         Some(Job::Serve(to, source)) => runtime.read_snapshot(to, source),
     }
 }
 
 /// Writes a snapshot to storage, on a thread of its own: it may take minutes.
-fn save<M: StateMachine>(runtime: &Arc<Runtime<M>>, base: Base, mut whole: Whole<M::Snapshot>) {
+fn save<M: StateMachine>(
+    runtime: &Arc<Runtime<M>>,
+    snapshots: Arc<dyn SnapshotFiles>,
+    base: Base,
+    mut whole: Whole<M::Snapshot>,
+) {
     let started = runtime.spawn("raft-save-snapshot", move |runtime| {
-        let saved = storage::save(&*runtime.snapshots, &base, &mut whole);
+        let saved = storage::save(&*snapshots, &base, &mut whole);
         if let Err(error) = &saved {
             let at = base.position;
             runtime.observer.setback(format!(
