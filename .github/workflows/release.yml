@@ -22,8 +22,8 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install -y musl-tools
       - run: rustup target add ${{ matrix.target }}
       - run: cargo build --profile dist --locked --target ${{ matrix.target }}
-      - run: packaging/build target/${{ matrix.target }}/dist/little-raft packages
-      - run: sudo packaging/tests/service packages/*.deb
+      - run: server/packaging/build target/${{ matrix.target }}/dist/little-raft packages
+      - run: sudo server/packaging/tests/service packages/*.deb
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}

@@ -1,0 +1,112 @@
+//! A script that becomes a recording for the page. It is played twice: with a known bug, and without it.
+//!
+//! It begins with `title`, `about` and `plant`, which names the bug (`testing/sim/plants.toml`). Then come the commands of scripts
+//! (`command.rs`), without transcripts, and
+//! ```text
+//! note English | 中文          explains what comes. The film begins with the first note
+//! broken English | 中文        says which promise the group has broken
+//! bug: <line>                  only with the bug
+//! rule: <line>                 only without it
+//! ```
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use little_raft_page::frame::{Frame, Kind, Recording, Text};
+
+use super::film::Film;
+use super::world::World;
+
+/// The time between the two parts.
+const PAUSE_MS: f64 = 1000.0;
+
+/// Plays a story, with its bug if `LITTLE_RAFT_PLANT` names that. `LITTLE_RAFT_RECORDINGS` is the folder for the recordings, if they are
+/// wanted: there the part with the bug comes first, and then the other one at its end.
+pub fn record(path: &Path) {
+    let planted = std::env::var("LITTLE_RAFT_PLANT").ok();
+    let planted = planted.as_deref().filter(|plant| !plant.is_empty());
+    let file = std::env::var_os("LITTLE_RAFT_RECORDINGS").map(|folder| {
+        let name = path.with_extension("json");
+        Path::new(&folder).join(name.file_name().expect("a name"))
+    });
+    let before = file.as_ref().filter(|_| planted.is_none()).map(|file| {
+        let text = std::fs::read(file).expect("the part with the bug");
+        serde_json::from_slice(&text).expect("a recording")
+    });
+    let recording = play(path, planted, before);
+    if let (Some(file), Some(recording)) = (file, recording) {
+        std::fs::write(file, json(&recording)).expect("a writable folder");
+    }
+}
+
+/// Each frame gets a line, so that a difference is easy to read.
+fn json(recording: &Recording) -> String {
+    let title = serde_json::to_string(&recording.title).expect("plain data");
+    let about = serde_json::to_string(&recording.about).expect("plain data");
+    let frames = recording.frames.iter().map(serde_json::to_string);
+    let frames: Result<Vec<String>, _> = frames.collect();
+    let frames = frames.expect("plain data").join(",\n");
+    format!("{{\"title\":{title},\n\"about\":{about},\n\"frames\":[\n{frames}\n]}}\n")
+}
+
+/// Returns the recording with the new frames at its end.
+fn play(path: &Path, planted: Option<&str>, before: Option<Recording>) -> Option<Recording> {
+    let text = std::fs::read_to_string(path).expect("a readable story");
+    let is_line = |line: &&str| !line.is_empty() && !line.starts_with('#');
+    let mut lines = text.lines().filter(is_line);
+    let mut head = |name| {
+        let line = lines.next().and_then(|line| line.strip_prefix(name));
+        line.expect("it begins with title, about and plant")
+    };
+    let (title, about, plant) = (head("title "), head("about "), head("plant "));
+    if planted.is_some_and(|planted| planted != plant) {
+        return None;
+    }
+    let mut recording = before.unwrap_or_else(|| Recording {
+        title: both(title),
+        about: both(about),
+        frames: Vec::new(),
+    });
+    let begins = recording.frames.last().map_or(0.0, |it| it.time + PAUSE_MS);
+    let frames = film(lines, planted.is_some(), begins);
+    recording.frames.extend(frames);
+    Some(recording)
+}
+
+fn film<'a>(lines: impl Iterator<Item = &'a str>, has_bug: bool, begins: f64) -> Vec<Frame> {
+    let mut world = World::default();
+    world.may_break_promises = has_bug;
+    let (ours, others) = match has_bug {
+        true => ("bug: ", "rule: "),
+        false => ("rule: ", "bug: "),
+    };
+    for line in lines.filter(|line| !line.starts_with(others)) {
+        let line = line.strip_prefix(ours).unwrap_or(line);
+        let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
+        match command {
+            "note" => {
+                world.film.get_or_insert_with(|| Film::beginning_at(begins));
+                world.film_note(Kind::Remark, both(rest));
+            }
+            "broken" => world.film_note(Kind::Trouble, both(rest)),
+            _ => world.obey(line),
+        }
+    }
+    world.film_end()
+}
+
+/// Both languages must have the same replicas, numbers and values.
+fn both(text: &str) -> Text {
+    let (en, zh) = text.split_once(" | ").expect("two languages");
+    assert_eq!(figures(en), figures(zh), "{text}");
+    Text {
+        en: en.to_owned(),
+        zh: zh.to_owned(),
+    }
+}
+
+fn figures(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '=');
+    let is_figure = |word: &&str| word.contains(|it: char| it.is_ascii_digit());
+    words.filter(is_figure).collect()
+}

@@ -1,0 +1,89 @@
+//! The decoders of this crate, for `testing/fuzz`. They need the feature `fuzzing` and are not part of the API.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use little_raft_core::message::Class;
+use little_raft_core::{Message, ReplicaId};
+
+use crate::frame::{self, End, Frames};
+use crate::hello::{
+    Answer, Greeting, HEAD_BYTES, Purpose, answer_head, check_body, check_version, greeting_head,
+};
+use crate::{Hello, Options, Reason};
+
+/// Encodes a message as a frame.
+pub fn frame(message: &Message) -> Bytes {
+    frame::encode(message)
+}
+
+/// Returns the payloads of all frames, until the stream ends.
+///
+/// # Errors
+/// The reason why a frame is bad.
+pub fn frames(source: &mut impl Read, options: &Options) -> Result<Vec<Bytes>, Reason> {
+    let mut frames = Frames::new(options);
+    let mut payloads = Vec::new();
+    loop {
+        match frames.next(source) {
+            Ok(payload) => payloads.push(payload),
+            Err(End::Closed) => return Ok(payloads),
+            Err(End::Fault(reason)) => return Err(reason),
+        }
+    }
+}
+
+/// Returns a dialer's greeting.
+pub fn greeting(who: Hello, wanted: ReplicaId, address: &str) -> Bytes {
+    Greeting {
+        who,
+        wanted,
+        purpose: Purpose::Carry(Class::Urgent),
+        address: address.into(),
+    }
+    .encode()
+}
+
+/// Decodes a greeting. Returns the dialer.
+///
+/// # Errors
+/// The reason why the bytes are no greeting.
+pub fn read_greeting(bytes: &[u8]) -> Result<Hello, Reason> {
+    let (head, rest) = split(bytes)?;
+    let (version, length) = greeting_head(head)?;
+    check_version(version)?;
+    let body = check_body(head, part(rest, length)?)?;
+    Greeting::decode(body).map(|greeting| greeting.who)
+}
+
+/// Returns an acceptor's answer: its identity, or the text of a refusal.
+pub fn answer(answer: Result<Hello, String>) -> Bytes {
+    match answer {
+        Ok(hello) => Answer::Welcome(hello, Vec::new()).encode(),
+        Err(text) => Answer::Refused(text).encode(),
+    }
+}
+
+/// Decodes an acceptor's answer.
+///
+/// # Errors
+/// The reason why the bytes are no answer.
+pub fn read_answer(bytes: &[u8]) -> Result<Result<Hello, String>, Reason> {
+    let (head, rest) = split(bytes)?;
+    let (version, length) = answer_head(head)?;
+    let body = check_body(head, part(rest, length)?)?;
+    Ok(match Answer::decode(version, body)? {
+        Answer::Welcome(hello, _) => Ok(hello),
+        Answer::Refused(text) | Answer::Another(text) => Err(text),
+    })
+}
+
+fn split(bytes: &[u8]) -> Result<([u8; HEAD_BYTES], &[u8]), Reason> {
+    let (head, rest) = bytes.split_first_chunk().ok_or(Reason::Unfinished)?;
+    Ok((*head, rest))
+}
+
+fn part(rest: &[u8], length: usize) -> Result<Vec<u8>, Reason> {
+    let part = rest.get(..length).ok_or(Reason::Unfinished)?;
+    Ok(part.to_vec())
+}

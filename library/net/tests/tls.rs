@@ -1,0 +1,260 @@
+//! Replicas under TLS, with certificates made here.
+
+#[path = "../../../server/server/tests/common/authority.rs"]
+mod authority;
+mod common;
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::thread;
+use std::time::Duration;
+
+use authority::{Authority, Issued, Side};
+use bytes::Bytes;
+use common::*;
+use little_raft_core::ReplicaId;
+use little_raft_net::{Caller, Options, Tls, ask};
+
+/// A folder for certificates, which is deleted when this value is dropped.
+struct Folder(PathBuf);
+
+impl Folder {
+    fn new(name: &str) -> Self {
+        let name = format!("little-raft-tls-{name}-{}", std::process::id());
+        Self(std::env::temp_dir().join(name))
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        drop(fs::remove_dir_all(&self.0));
+    }
+}
+
+fn tls(own: &Issued, authority: &Authority) -> Option<Tls> {
+    let authority = authority.certificate();
+    Some(Tls::from_files(&own.certificate, &own.key, authority))
+}
+
+/// Returns replicas 1 and 2, which know each other.
+fn pair(first: Option<Tls>, second: Option<Tls>) -> (End, End) {
+    let one = listen().secured_by(first);
+    let two = listen().secured_by(second);
+    let (first, second) = (address(&one), address(&two));
+    let one = start(one, hello(1), peers([(2, &second)]));
+    let two = start(two, hello(2), peers([(1, &first)]));
+    (one, two)
+}
+
+#[test]
+fn messages_of_every_size_arrive_in_order() {
+    let folder = Folder::new("order");
+    let authority = Authority::new(&folder.0);
+    let certificates = |name| tls(&authority.issue(name), &authority);
+    let (one, two) = pair(certificates("one"), certificates("two"));
+    // The large ones don't fit into the socket, so that the writer thread sends their rest.
+    let sizes = [0, 100, 20_000, 5 << 20, 10, 1 << 20, 0];
+    let sent: Vec<_> = (0..300)
+        .map(|number| {
+            let size = sizes[number as usize % sizes.len()] / (1 + number as usize / 7);
+            append(1, 2, number, Bytes::from(vec![number as u8; size]))
+        })
+        .collect();
+    for message in &sent {
+        one.tcp.send(ReplicaId(2), message.clone());
+    }
+    assert!(two.recorder.wait_messages(sent.len()) == sent);
+    assert_eq!(one.tcp.counts().dropped, 0);
+}
+
+#[test]
+fn who_has_no_right_certificate_is_refused_and_both_say_why() {
+    let folder = Folder::new("refused");
+    let ours = Authority::new(&folder.0.join("ours"));
+    let theirs = Authority::new(&folder.0.join("theirs"));
+    let lost = ours.issue("lost");
+    let good = tls(&ours.issue("good"), &ours);
+    let good = good.map(|it| it.refuse_revoked(ours.revoke(&[&lost])));
+    let cases = [
+        (
+            None,
+            "either all replicas speak TLS, or none",
+            "not a Little Raft greeting",
+        ),
+        (
+            tls(&ours.issue_until("old", 2020), &ours),
+            "certificate expired",
+            "its log says why it refuses",
+        ),
+        (
+            tls(&lost, &ours),
+            "Revoked; give it another certificate",
+            "its log says why it refuses",
+        ),
+        (
+            tls(&theirs.issue("foreign"), &ours),
+            "an authority that this replica knows",
+            "its log says why it refuses",
+        ),
+    ];
+    for (bad, said_by_good, said_by_bad) in cases {
+        let (one, two) = pair(good.clone(), bad);
+        one.recorder.wait_refusal(said_by_good);
+        two.recorder.wait_refusal(said_by_bad);
+        two.tcp.send(ReplicaId(1), read(2, 1, 1));
+        one.tcp.send(ReplicaId(2), read(1, 2, 1));
+        let arrived = |end: &End| end.recorder.with(|record| record.messages.len());
+        assert_eq!((arrived(&one), arrived(&two)), (0, 0));
+    }
+}
+
+/// Many authorities sign no certificate for both sides of a connection.
+#[test]
+fn a_replica_may_have_a_certificate_for_each_direction() {
+    let folder = Folder::new("directions");
+    let authority = Authority::new(&folder.0);
+    let for_servers = |name: &str| tls(&authority.issue_for(name, Side::Server), &authority);
+    let for_both = |name: &str| {
+        let client = authority.issue_for(&format!("{name}-client"), Side::Client);
+        for_servers(name).map(|it| it.dial_with(client.certificate, client.key))
+    };
+    let (one, two) = pair(for_both("one"), for_both("two"));
+    one.tcp.send(ReplicaId(2), read(1, 2, 1));
+    two.tcp.send(ReplicaId(1), read(2, 1, 1));
+    one.recorder.wait_messages(1);
+    two.recorder.wait_messages(1);
+    let (three, _four) = pair(for_servers("three"), for_servers("four"));
+    three.recorder.wait_refusal("give it another certificate");
+}
+
+#[test]
+fn exchanged_files_count_from_the_next_connection_on() {
+    let folder = Folder::new("exchanged");
+    let before = Authority::new(&folder.0.join("before"));
+    let after = Authority::new(&folder.0.join("after"));
+    let own = before.issue("own");
+    let one = listen().secured_by(tls(&own, &before));
+    let one = start(one, hello(1), peers([]));
+    let wait = Duration::from_secs(20);
+    let old = tls(&before.issue("client"), &before);
+    let new = tls(&after.issue("client"), &after);
+    assert_eq!(ask(&one.address, wait, old.as_ref()).unwrap(), hello(1));
+    ask(&one.address, wait, new.as_ref()).unwrap_err();
+    let issued = after.issue("own");
+    fs::copy(issued.certificate, &own.certificate).unwrap();
+    fs::copy(issued.key, &own.key).unwrap();
+    fs::copy(after.certificate(), before.certificate()).unwrap();
+    assert_eq!(ask(&one.address, wait, new.as_ref()).unwrap(), hello(1));
+}
+
+#[test]
+fn a_file_of_revoked_ones_must_have_a_list() {
+    let folder = Folder::new("revoked");
+    let ours = Authority::new(&folder.0);
+    let own = tls(&ours.issue("own"), &ours);
+    let one = start(listen().secured_by(own.clone()), hello(1), peers([]));
+    let wrong = own.map(|it| it.refuse_revoked(ours.certificate()));
+    let error = ask(&one.address, Duration::from_secs(20), wrong.as_ref()).unwrap_err();
+    assert!(error.to_string().contains("no list of them"), "{error}");
+}
+
+/// A dialer whose bytes the test carries to an endpoint.
+struct Relayed {
+    dialer: thread::JoinHandle<bool>,
+    near: TcpStream,
+    /// The dialer's first message.
+    client_hello: Vec<u8>,
+}
+
+impl Relayed {
+    fn dial(tls: Option<Tls>) -> Self {
+        let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = relay.local_addr().unwrap().to_string();
+        let dialer = thread::spawn(move || Caller::dial(&address, TIMEOUT, tls.as_ref()).is_ok());
+        let (mut near, _) = relay.accept().unwrap();
+        let mut client_hello = vec![0; 5];
+        near.read_exact(&mut client_hello).unwrap();
+        let length = u16::from_be_bytes([client_hello[3], client_hello[4]]);
+        let mut rest = (&near).take(length.into());
+        rest.read_to_end(&mut client_hello).unwrap();
+        Self {
+            dialer,
+            near,
+            client_hello,
+        }
+    }
+
+    /// Carries all further bytes. Returns whether the dialer is welcomed.
+    fn finish(self, far: &TcpStream) -> bool {
+        let carry = |mut from: &TcpStream, mut to: &TcpStream| {
+            let _ = io::copy(&mut from, &mut to);
+            let _ = to.shutdown(Shutdown::Both);
+        };
+        thread::scope(|threads| {
+            threads.spawn(|| carry(&self.near, far));
+            carry(far, &self.near);
+        });
+        self.dialer.join().unwrap()
+    }
+}
+
+/// Fails if connections that come during an honest handshake's round trip close it.
+#[test]
+fn a_flood_from_the_same_address_closes_no_handshake_that_goes_on() {
+    let _turn = take_turn();
+    let folder = Folder::new("flood");
+    let authority = Authority::new(&folder.0);
+    let certificates = tls(&authority.issue("one"), &authority);
+    let listener = listen_with(patient()).secured_by(certificates.clone());
+    let one = start(listener, hello(1), peers([]));
+    let honest = Relayed::dial(certificates);
+    // The endpoint must have answered before the flood begins.
+    let answered = || {
+        let mut stream = TcpStream::connect(&one.address).unwrap();
+        stream.write_all(&honest.client_hello).unwrap();
+        stream.peek(&mut [0]).unwrap();
+        stream
+    };
+    let far = answered();
+    let beginnings = [&[], &honest.client_hello[..40], b"GET / HTTP/1.1"];
+    drop(flood(&one.address, &beginnings));
+    // All other places are taken, and more dialers want one.
+    let places = 1..Options::default().max_handshakes;
+    let _others: Vec<_> = places.map(|_| answered()).collect();
+    let _flood = flood(&one.address, &[&honest.client_hello]);
+    assert!(honest.finish(&far));
+}
+
+/// Fails if dialers that begin like honest ones keep their places.
+#[test]
+fn a_flood_of_begun_handshakes_keeps_no_peer_out_and_closes_no_link() {
+    let _turn = take_turn();
+    let folder = Folder::new("begun");
+    let authority = Authority::new(&folder.0);
+    let certificates = tls(&authority.issue("one"), &authority);
+    let options = Options {
+        handshake_round_trip: Options::default().handshake_round_trip,
+        ..patient()
+    };
+    let listener = listen_with(options).secured_by(certificates.clone());
+    let nowhere = "127.0.0.1:1";
+    let one = start(listener, hello(1), peers([(2, nowhere), (3, nowhere)]));
+    let peer = |id| {
+        let listener = listen().secured_by(certificates.clone());
+        start(listener, hello(id), peers([(1, &one.address)]))
+    };
+    let two = peer(2);
+    two.tcp.send(ReplicaId(1), read(2, 1, 1));
+    one.recorder.wait_messages(1);
+    let client_hello = Relayed::dial(certificates.clone()).client_hello;
+    let _flood = flood(&one.address, &[&client_hello]);
+    two.tcp.send(ReplicaId(1), read(2, 1, 2));
+    one.recorder.wait_messages(2);
+    let three = peer(3);
+    until("the new peer is heard", || {
+        three.tcp.send(ReplicaId(1), read(3, 1, 3));
+        one.recorder.with(|record| record.messages.len() > 2)
+    });
+}

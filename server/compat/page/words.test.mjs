@@ -1,0 +1,13 @@
+// Both languages say the same things.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+globalThis.document = {};
+const { languages } = await import('../../page/web/words.js');
+
+const keysOf = (value, path = '') => (typeof value === 'object' ? Object.entries(value).flatMap(([key, inner]) => keysOf(inner, `${path}.${key}`)) : [`${path}: ${typeof value}`]);
+
+test('English and Chinese have the same keys', () => {
+  assert.deepEqual(keysOf(languages.en), keysOf(languages.zh));
+});

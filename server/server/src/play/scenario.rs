@@ -1,0 +1,139 @@
+//! From the last change of leader to a script that plays the same faults: a test of the algorithm, in the language of
+//! `library/core/tests/scenarios`.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::time::Duration;
+
+use little_raft::event::Event;
+use little_raft::record;
+use little_raft_page::frame::{Condition, Frame, Recording, Replica, State};
+
+use super::look::millis;
+
+/// Faults that were over so long before the change aren't its cause, in milliseconds.
+const BEFORE: f64 = 10_000.0;
+/// The time that the new leader gets at the end of the script, in milliseconds.
+const AFTER: f64 = 1_000.0;
+
+const HEADER: &str = "\
+# Fails if ...
+# Put this file into library/core/tests/scenarios. This writes what the replicas do below each step:
+# UPDATE_SCENARIOS=1 cargo test -p littleraft-core --test scenarios
+";
+
+/// Returns the script. There is none if no leader was followed by another one, or if no dead process and no slow disk came before.
+pub fn script(recording: &Recording, timeline: &[record::Happened]) -> Option<String> {
+    let (old, change) = last_change(&recording.frames)?;
+    let from = old.0.max(change - BEFORE);
+    let members = &recording.frames.last()?.replicas;
+    let numbers: BTreeMap<&str, usize> = members.iter().map(|it| &it.id[..]).zip(1..).collect();
+    let number = |id: &str| numbers.get(id).copied().unwrap_or_default();
+
+    let near = |frame: &&Frame| (from..=change).contains(&frame.time);
+    let mut faults = deaths(recording.frames.iter().filter(near), &number);
+    faults.extend(slow_flushes(timeline, (from, change), &number));
+    faults.sort_by(|one, other| one.0.total_cmp(&other.0));
+    if faults.is_empty() {
+        return None;
+    }
+
+    let mut script = String::new();
+    let names: Vec<&str> = members.iter().map(|it| &it.name[..]).collect();
+    let replicas: Vec<String> = (1..=members.len()).map(|it| it.to_string()).collect();
+    let (leader, term) = (number(&old.1), old.2);
+    // A text takes all that is written to it.
+    let _ = writeln!(script, "# The leader of {} changes.", names.join(", "));
+    let _ = write!(script, "{HEADER}group {}", replicas.join(" "));
+    let _ = writeln!(script, " leader={leader} term={term} log=1@{term}");
+    let mut now = faults.first().map_or(change, |(time, _)| *time);
+    for (time, fault) in faults {
+        pass(&mut script, time - now);
+        let _ = writeln!(script, "{fault}");
+        now = time;
+    }
+    pass(&mut script, change.max(now) + AFTER - now);
+    script += "status\n----\n";
+    Some(script)
+}
+
+fn pass(script: &mut String, time: f64) {
+    if time >= 1.0 {
+        let _ = writeln!(script, "run {time:.0}ms");
+    }
+}
+
+/// Returns the last leader that was followed by another one: since when it led, its id and its term. And when the other one came.
+fn last_change(frames: &[Frame]) -> Option<((f64, String, u64), f64)> {
+    let (mut leader, mut change) = (None::<(f64, String, u64)>, None);
+    for frame in frames {
+        let leaders = frame.replicas.iter().filter(|it| leads(it));
+        let Some(newest) = leaders.max_by_key(|it| it.term) else {
+            continue;
+        };
+        let is_new = leader
+            .as_ref()
+            .is_none_or(|(_, _, term)| *term < newest.term);
+        if is_new {
+            let next = (frame.time, newest.id.clone(), newest.term);
+            change = leader.replace(next).map(|old| (old, frame.time)).or(change);
+        }
+    }
+    change
+}
+
+fn leads(replica: &Replica) -> bool {
+    replica.state == State::Leader && replica.condition == Condition::Runs
+}
+
+/// Returns when disks hung, and when they worked again.
+fn slow_flushes(
+    timeline: &[record::Happened],
+    (from, until): (f64, f64),
+    number: &impl Fn(&str) -> usize,
+) -> Vec<(f64, String)> {
+    let ms = |time: Duration| time.as_secs_f64() * 1e3;
+    let mut hangs = BTreeMap::<usize, Vec<(f64, f64)>>::new();
+    for happened in timeline {
+        if let Event::Flushed(took) = happened.event {
+            let end = millis(happened.time);
+            let begin = (end - ms(took)).max(from);
+            let hangs = hangs
+                .entry(number(&happened.replica.to_string()))
+                .or_default();
+            match hangs.last_mut() {
+                // The next write waited for the same disk.
+                Some(last) if begin <= last.1 => last.1 = end,
+                _ if begin <= until && from <= end => hangs.push((begin, end)),
+                _ => {}
+            }
+        }
+    }
+    let all = hangs.into_iter().flat_map(|(replica, hangs)| {
+        hangs.into_iter().flat_map(move |(begin, end)| {
+            let hang = (begin, format!("hang {replica}"));
+            [hang, (end, format!("unhang {replica}"))]
+        })
+    });
+    all.collect()
+}
+
+/// Returns when processes ended, and when they were started again.
+fn deaths<'a>(
+    frames: impl Iterator<Item = &'a Frame>,
+    number: &impl Fn(&str) -> usize,
+) -> Vec<(f64, String)> {
+    let mut faults = Vec::new();
+    let mut conditions = BTreeMap::new();
+    for frame in frames {
+        for replica in &frame.replicas {
+            let is_down = replica.condition == Condition::Down;
+            let before = conditions.insert(&replica.id, is_down).unwrap_or(false);
+            if before != is_down {
+                let deed = if is_down { "crash" } else { "restart" };
+                faults.push((frame.time, format!("{deed} {}", number(&replica.id))));
+            }
+        }
+    }
+    faults
+}
