@@ -3,8 +3,7 @@
 use alloc::boxed::Box;
 
 use crate::raft::Common;
-use crate::record::record_struct;
-use crate::{Base, HardState, Write};
+use crate::{Base, HardState, Write, codec_struct};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disk {
@@ -20,7 +19,7 @@ pub(crate) struct Disk {
     pub(crate) busy_since: Option<u64>,
 }
 
-record_struct! {
+codec_struct! {
     Disk { last_write, flushed, hard_state_write, base, busy_since }
 }
 

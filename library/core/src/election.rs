@@ -22,8 +22,7 @@ use crate::follower::FollowerState;
 use crate::leader::Leader;
 use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
 use crate::raft::{Common, Raft, ServerState};
-use crate::record::record_struct;
-use crate::{Campaign, Event, Position, ReplicaId, VoteRefusal};
+use crate::{Campaign, Event, Position, ReplicaId, VoteRefusal, codec_struct};
 
 /// The state of a candidate or pre-candidate.
 #[derive(Clone, Debug, Hash)]
@@ -33,7 +32,7 @@ pub(crate) struct Candidate {
     votes: BTreeSet<ReplicaId>,
 }
 
-record_struct! {
+codec_struct! {
     Candidate { request, votes }
 }
 

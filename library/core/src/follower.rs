@@ -8,8 +8,7 @@ use core::iter;
 use crate::config::nanos;
 use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
 use crate::raft::Common;
-use crate::record::record_struct;
-use crate::{Entry, EntryKind, Position, ReplicaId};
+use crate::{Entry, EntryKind, Position, ReplicaId, codec_struct};
 
 /// The follower's knowledge about the log of this term's leader, and the reply that is due. A pre-candidate keeps this
 /// state, because its term is still the same.
@@ -29,7 +28,7 @@ pub(crate) struct FollowerState {
     is_heartbeat_reply_due: bool,
 }
 
-record_struct! {
+codec_struct! {
     FollowerState { last_request, verified, leader_committed, acknowledged, is_reply_due, is_heartbeat_reply_due }
 }
 

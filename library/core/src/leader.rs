@@ -8,9 +8,8 @@ use bytes::Bytes;
 use crate::message::Body;
 use crate::progress::Progress;
 use crate::raft::Common;
-use crate::record::record_struct;
 use crate::transfer::Transfer;
-use crate::{Entry, EntryKind, Position, Proposal, ReplicaId, StepDown};
+use crate::{Entry, EntryKind, Position, Proposal, ReplicaId, StepDown, codec_struct};
 
 /// The state of a leader (Raft, figure 2: volatile state on leaders).
 #[derive(Clone, Debug, Default, Hash)]
@@ -37,7 +36,7 @@ pub(crate) struct Leader {
     pub(crate) no_priority_transfer_before: u64,
 }
 
-record_struct! {
+codec_struct! {
     Leader {
         progress, term_start, uncommitted_bytes, forwarded, transfer, last_transferee, disk_behind, committed_at, last_at_heartbeat,
         no_priority_transfer_before

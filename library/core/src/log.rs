@@ -4,8 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::record::record_struct;
-use crate::{Apply, Base, Entry, Membership, Position, Restored, Runs};
+use crate::{Apply, Base, Entry, Membership, Position, Restored, Runs, codec_struct};
 
 /// The log of a replica. Older entries are only in storage.
 #[derive(Clone, Debug, Hash)]
@@ -32,7 +31,7 @@ pub(crate) struct Log {
     pub(crate) applied: u64,
 }
 
-record_struct! {
+codec_struct! {
     Log { terms, terms_before, memberships, cache, last, time, durable, writing, unwritten, applied }
 }
 

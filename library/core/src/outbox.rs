@@ -6,8 +6,7 @@ use core::mem::discriminant;
 
 use crate::message::Body;
 use crate::raft::Common;
-use crate::record::record_struct;
-use crate::{Message, ReplicaId};
+use crate::{Message, ReplicaId, codec_struct};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Outbox {
@@ -18,7 +17,7 @@ pub(crate) struct Outbox {
     pub(crate) last_number: u64,
 }
 
-record_struct! {
+codec_struct! {
     Outbox { waiting, last_number }
 }
 

@@ -11,9 +11,8 @@
 
 use alloc::collections::VecDeque;
 
-use crate::Config;
 use crate::raft::Common;
-use crate::record::{record_enum, record_struct};
+use crate::{Config, codec_enum, codec_struct};
 
 /// The progress of one follower (Raft, figure 2: nextIndex and matchIndex).
 #[derive(Clone, Debug, Default, Hash)]
@@ -54,7 +53,7 @@ pub(crate) struct Progress {
     in_flight: VecDeque<(u64, usize)>,
 }
 
-record_struct! {
+codec_struct! {
     Progress {
         match_index, acknowledged, next_index, state, last_request, last_request_at_change, last_contact, advanced_at, progress_at,
         is_fit, read_round, lease_until, awaited_commit, sent_committed, compact_to, fetching, in_flight
@@ -75,8 +74,8 @@ pub(crate) enum ProgressState {
     Snapshot(u64),
 }
 
-record_enum! {
-    ProgressState { Probe = 0, Paused = 1, Replicate = 2, Snapshot(index) = 3 }
+codec_enum! {
+    ProgressState as "progress" { Probe = 0, Paused = 1, Replicate = 2, Snapshot(index) = 3 }
 }
 
 impl Progress {

@@ -8,10 +8,9 @@ use alloc::vec::Vec;
 use crate::leader::Leader;
 use crate::message::{Body, Forward};
 use crate::raft::{Common, Raft, ServerState};
-use crate::record::record_struct;
 use crate::{
     Change, ChangeError, Codec, Conditions, Entry, EntryKind, Position, Proposal, Refusal,
-    ReplicaId,
+    ReplicaId, codec_struct,
 };
 
 /// The proposals and questions that were forwarded to the leader and have no reply yet.
@@ -30,7 +29,7 @@ struct Forwarded {
     sent: u64,
 }
 
-record_struct! {
+codec_struct! {
     Forwards { open, bytes }
     Forwarded { ticket, bytes, sent }
 }

@@ -16,11 +16,10 @@ use crate::part::{Part, Peer};
 use crate::proposals::Forwards;
 use crate::random::Random;
 use crate::reads::Reads;
-use crate::record::{record_enum, record_struct};
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
     Config, ConfigError, Event, IgnoreReason, Input, Message, Now, Outputs, ReplicaId, Restored,
-    State, Timing,
+    State, Timing, codec_enum, codec_struct,
 };
 
 /// The most that one message raises the term.
@@ -55,7 +54,7 @@ pub struct Raft {
     pub(crate) state: ServerState,
 }
 
-record_struct! {
+codec_struct! {
     Raft { common, state }
 }
 
@@ -68,8 +67,8 @@ pub(crate) enum ServerState {
     Leader(Leader),
 }
 
-record_enum! {
-    ServerState { Follower = 0, Candidate(candidate) = 1, Leader(leader) = 2 }
+codec_enum! {
+    ServerState as "server state" { Follower = 0, Candidate(candidate) = 1, Leader(leader) = 2 }
 }
 
 /// The state that a replica has in every server state.
@@ -120,7 +119,7 @@ pub(crate) struct Common {
     reported: Option<(u64, Option<ReplicaId>, State)>,
 }
 
-record_struct! {
+codec_struct! {
     Common {
         config, now, random, peers, outbox, term, vote, committed, log, part, leader, leaderless_terms, follower, reads, forwards,
         last_contact, promised_until, election_at, heartbeat_at, own_timing, group_timing, no_step_down_before, disk, accepting,

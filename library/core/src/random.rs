@@ -1,13 +1,12 @@
 //! The seeded random numbers for election timeouts.
 
-use crate::Config;
-use crate::record::record_struct;
+use crate::{Config, codec_struct};
 
 /// The generator SplitMix64. It gives the same numbers on every machine.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Random(pub(crate) u64);
 
-record_struct! {
+codec_struct! {
     Random { 0 }
 }
 

@@ -12,8 +12,7 @@ use crate::leader::Leader;
 use crate::message::Body;
 use crate::questions::Question;
 use crate::raft::Common;
-use crate::record::{record_enum, record_struct};
-use crate::{Refusal, ReplicaId};
+use crate::{Refusal, ReplicaId, codec_enum, codec_struct};
 
 /// The most reads that may wait for the next round.
 const WAITING_MAX: usize = 1 << 16;
@@ -33,8 +32,8 @@ pub(crate) enum Reader {
     },
 }
 
-record_enum! {
-    Reader { Local { ticket } = 0, Follower { id, number } = 1, Question { from, number, question } = 2 }
+codec_enum! {
+    Reader as "reader" { Local { ticket } = 0, Follower { id, number } = 1, Question { from, number, question } = 2 }
 }
 
 /// The reads that wait for a read index. On a leader, a round is a round of heartbeats; on a follower, it is a request
@@ -53,7 +52,7 @@ pub(crate) struct Reads {
     is_repeat_due: bool,
 }
 
-record_struct! {
+codec_struct! {
     Reads { waiting, in_round, number, index, is_repeat_due }
 }
 

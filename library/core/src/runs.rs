@@ -5,8 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
-use crate::Entry;
-use crate::record::record_struct;
+use crate::{Entry, codec_struct};
 
 /// Consecutive entries in memory: the newest ones of a replica's log, or a whole log.
 ///
@@ -30,7 +29,7 @@ struct Run {
     bytes: usize,
 }
 
-record_struct! {
+codec_struct! {
     Runs { runs, open, bytes }
     Run { entries, begin, bytes }
 }

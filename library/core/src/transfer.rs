@@ -8,8 +8,7 @@ use crate::leader::Leader;
 use crate::message::Body;
 use crate::progress::Progress;
 use crate::raft::Common;
-use crate::record::record_struct;
-use crate::{Member, ReplicaId, StepDown};
+use crate::{Member, ReplicaId, StepDown, codec_struct};
 
 /// A leadership transfer that is under way.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -21,7 +20,7 @@ pub(crate) struct Transfer {
     pub(crate) is_sent: bool,
 }
 
-record_struct! {
+codec_struct! {
     Transfer { to, until, is_sent }
 }
 

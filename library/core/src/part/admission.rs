@@ -3,8 +3,7 @@
 use super::boot::is_later;
 use crate::message::Body;
 use crate::raft::Common;
-use crate::record::record_struct;
-use crate::{IgnoreReason, Membership, Message, ReplicaId};
+use crate::{IgnoreReason, Membership, Message, ReplicaId, codec_struct};
 
 /// The data directory and the present start of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -14,7 +13,7 @@ pub(crate) struct Peer {
     boot: u64,
 }
 
-record_struct! {
+codec_struct! {
     Peer { incarnation, boot }
 }
 

@@ -18,8 +18,7 @@ use alloc::collections::BTreeSet;
 use crate::config::nanos;
 use crate::message::Body;
 use crate::raft::Common;
-use crate::record::record_struct;
-use crate::{Event, ReplicaId};
+use crate::{Event, ReplicaId, codec_struct};
 
 /// The state of a founder that asks the others.
 #[derive(Clone, Debug, Hash)]
@@ -30,7 +29,7 @@ pub(crate) struct Founding {
     pub(crate) until: u64,
 }
 
-record_struct! {
+codec_struct! {
     Founding { silent, until }
 }
 

@@ -22,8 +22,7 @@ pub(crate) use admission::Peer;
 
 use crate::part::founding::Founding;
 use crate::raft::Common;
-use crate::record::record_struct;
-use crate::{HardState, Position};
+use crate::{HardState, Position, codec_struct};
 
 /// The reasons that keep this replica from taking part.
 #[derive(Clone, Debug, Default, Hash)]
@@ -40,7 +39,7 @@ pub(crate) struct Part {
     removed_in: u64,
 }
 
-record_struct! {
+codec_struct! {
     Part { replaced_in, diverged_at, lost_up_to, founding, was_member, removed_in }
 }
 

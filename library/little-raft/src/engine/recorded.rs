@@ -4,7 +4,8 @@ use std::mem;
 use std::ops::Deref;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use little_raft_core::{Input, Now, Outputs, Raft, Record};
+use little_raft_core::Format::Record;
+use little_raft_core::{Codec, Input, Now, Outputs, Raft};
 
 /// The least length of a piece. Each begins with a copy of the replica's state, so the oldest pieces can go.
 const PIECE_BYTES: usize = 8 << 20;
@@ -54,7 +55,7 @@ impl Recorded {
     /// As [`Raft::step`].
     pub fn step(&mut self, now: Now, input: Input) {
         if let Some(recorder) = &mut self.recorder {
-            recorder.add(Frame::INPUT, now, |out| input.write(out));
+            recorder.add(Frame::INPUT, now, |out| input.encode_as(Record, out));
         }
         self.raft.step(now, input);
     }
@@ -64,7 +65,7 @@ impl Recorded {
         let outputs = self.raft.outputs(now);
         if let Some(recorder) = &mut self.recorder {
             let sum = sum(&outputs, &mut recorder.scratch);
-            recorder.add(Frame::OUTPUTS, now, |out| sum.write(out));
+            recorder.add(Frame::OUTPUTS, now, |out| sum.encode_as(Record, out));
         }
         outputs
     }
@@ -124,7 +125,7 @@ impl Recorder {
             piece_bytes: 0,
             state_bytes: 0,
         };
-        recorder.add(Frame::STATE, now, |out| raft.write(out));
+        recorder.add(Frame::STATE, now, |out| raft.encode_as(Record, out));
         recorder.state_bytes = recorder.out.len();
         recorder
     }
@@ -134,8 +135,10 @@ impl Recorder {
         let last = mem::replace(&mut self.last, now);
         now.monotonic
             .wrapping_sub(last.monotonic)
-            .write(&mut self.out);
-        now.wall.wrapping_sub(last.wall).write(&mut self.out);
+            .encode_as(Record, &mut self.out);
+        now.wall
+            .wrapping_sub(last.wall)
+            .encode_as(Record, &mut self.out);
         write(&mut self.out);
     }
 }
@@ -158,15 +161,17 @@ impl Frame {
     /// Takes the next frame off the front of a piece, with its time. `last` is the time of the frame before, at first zero. Returns nothing
     /// at the end, and where the replica was killed.
     pub fn take(piece: &mut Bytes, last: Now) -> Option<(Now, Self)> {
-        let kind = u8::read(piece).ok()?;
+        let kind = u8::decode_as(Record, piece).ok()?;
         let now = Now {
-            monotonic: last.monotonic.wrapping_add(u64::read(piece).ok()?),
-            wall: last.wall.wrapping_add(u64::read(piece).ok()?),
+            monotonic: last
+                .monotonic
+                .wrapping_add(u64::decode_as(Record, piece).ok()?),
+            wall: last.wall.wrapping_add(u64::decode_as(Record, piece).ok()?),
         };
         let frame = match kind {
-            Self::STATE => Self::State(Box::new(Raft::read(piece).ok()?)),
-            Self::INPUT => Self::Input(Input::read(piece).ok()?),
-            Self::OUTPUTS => Self::Outputs(u32::read(piece).ok()?),
+            Self::STATE => Self::State(Box::new(Raft::decode_as(Record, piece).ok()?)),
+            Self::INPUT => Self::Input(Input::decode_as(Record, piece).ok()?),
+            Self::OUTPUTS => Self::Outputs(u32::decode_as(Record, piece).ok()?),
             _ => return None,
         };
         Some((now, frame))
@@ -176,6 +181,6 @@ impl Frame {
 /// Returns the checksum of what a replica does, as it is in a record. `scratch` is overwritten.
 pub fn sum(outputs: &Outputs, scratch: &mut BytesMut) -> u32 {
     scratch.clear();
-    outputs.write(scratch);
+    outputs.encode_as(Record, scratch);
     crc32c::crc32c(scratch)
 }

@@ -195,38 +195,21 @@ impl Answered {
 }
 
 codec_struct! {
+    Known { used, settled, answered }
     Answered { checksum, response }
-}
-
-codec_struct! {
     Skipped { index, once }
-}
-
-impl Codec for Known {
-    fn encode(&self, out: &mut BytesMut) {
-        self.used.encode(out);
-        self.settled.encode(out);
-        encode_map(&self.answered, out);
-    }
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self {
-            used: Codec::decode(input)?,
-            settled: Codec::decode(input)?,
-            answered: decode_map(input)?,
-        })
-    }
 }
 
 impl Codec for Sessions {
     fn encode(&self, out: &mut BytesMut) {
-        encode_map(&self.by_id, out);
+        self.by_id.encode(out);
         self.time.encode(out);
         if !self.skipped.is_empty() {
             self.skipped.encode(out);
         }
     }
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let by_id: BTreeMap<u64, Known> = decode_map(input)?;
+        let by_id: BTreeMap<u64, Known> = Codec::decode(input)?;
         Ok(Self {
             // Older snapshots have no time, and end here.
             time: match input.is_empty() {
@@ -257,20 +240,6 @@ impl LibraryState {
         let base = Base::decode(&mut input)?;
         Ok((base, Sessions::from_bytes(input)?))
     }
-}
-
-fn encode_map<V: Codec>(map: &BTreeMap<u64, V>, out: &mut BytesMut) {
-    (map.len() as u32).encode(out);
-    for (key, value) in map {
-        key.encode(out);
-        value.encode(out);
-    }
-}
-
-fn decode_map<V: Codec>(input: &mut Bytes) -> Result<BTreeMap<u64, V>, DecodeError> {
-    let count = u32::decode(input)?;
-    let pairs = (0..count).map(|_| Ok((u64::decode(input)?, V::decode(input)?)));
-    pairs.collect()
 }
 
 #[cfg(test)]

@@ -1,0 +1,146 @@
+//! The fields of the public types, in the order of their encoding. Messages and private types have their lists beside them.
+
+use bytes::{Bytes, BytesMut};
+
+use crate::*;
+
+// These types are on the wire and on disk.
+
+codec_enum! {
+    EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Commands = 3, Session = 4, Digest = 5, Wake = 6, Skip = 7 }
+    Role as "member role" { Voter = 0, Learner = 1 }
+    Refusal as "refusal" {
+        NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, Condition(today) = 4, Change(error) = 5, Unknown = 6,
+        Witness = 7,
+    }
+    Change as "change" {
+        Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
+        SetPriority(id, priority) = 4, Bind(id, incarnation) = 5, SetTiming(timing) = 6,
+    }
+    ChangeError as "change error" {
+        UnderWay = 0, Unknown(id) = 1, Known(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
+        Lags(id, entries) = 5, Timing(timing) = 6, Unreadable = 7,
+        NoQuorum(absent) = 8, Witness(id) = 9, NobodyToLead = 10,
+    }
+}
+
+codec_struct! {
+    ReplicaId { 0 }
+    Position { term, index }
+    Member { id, incarnation, address, role, next_role, promote_when_caught_up, replaces, priority, witness }
+    Membership { version, members, timing }
+    Timing { heartbeat, election }
+    Conditions { leader_term, members_version, index_max }
+    Identity { cluster, replica, incarnation, boot, founders }
+    HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to }
+    Base { position, membership, terms }
+}
+
+impl Codec for Entry {
+    wire_by_default!();
+    fn encode_as(&self, format: Format, out: &mut BytesMut) {
+        self.position.encode_as(format, out);
+        self.kind.encode(out);
+        0u8.encode(out); // Flags. There are none yet.
+        self.time.encode_as(format, out);
+        if format == Format::Wire {
+            self.checksum.encode(out);
+            0u32.encode(out); // The length of extensions. There are none yet, and decoding skips them.
+        }
+        self.payload
+            .encode_as(self.kind.payload_format(format), out);
+    }
+    fn decode_as(format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
+        let (position, kind) = <(Position, EntryKind)>::decode_as(format, input)?;
+        if let flags @ 1.. = u8::decode(input)? {
+            return Err(DecodeError::Unknown("entry flags", flags.into()));
+        }
+        let time = u64::decode_as(format, input)?;
+        let (checksum, _extensions) = match format {
+            Format::Wire => <(u32, Bytes)>::decode(input)?,
+            Format::Record => (0, Bytes::new()),
+        };
+        Ok(Self {
+            position,
+            kind,
+            time,
+            checksum,
+            payload: Bytes::decode_as(kind.payload_format(format), input)?,
+        })
+    }
+}
+
+impl Codec for Proposal {
+    wire_by_default!();
+    fn encode_as(&self, format: Format, out: &mut BytesMut) {
+        self.kind.encode(out);
+        // A checksum would tell something about the command.
+        let checksum = if format == Format::Wire {
+            self.checksum
+        } else {
+            0
+        };
+        checksum.encode_as(format, out);
+        self.payload
+            .encode_as(self.kind.payload_format(format), out);
+        self.conditions.encode_as(format, out);
+    }
+    fn decode_as(format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
+        let kind = EntryKind::decode(input)?;
+        Ok(Self {
+            kind,
+            checksum: Codec::decode_as(format, input)?,
+            payload: Codec::decode_as(kind.payload_format(format), input)?,
+            conditions: Codec::decode_as(format, input)?,
+        })
+    }
+}
+
+impl EntryKind {
+    /// The algorithm looks into memberships, so a record has them whole.
+    fn payload_format(self, format: Format) -> Format {
+        match self {
+            Self::Membership => Format::Wire,
+            _ => format,
+        }
+    }
+}
+
+// These types are only in records.
+
+codec_struct! {
+    Leases { longest, drift }
+    Config {
+        cluster, id, incarnation, boot, timing, witness, leases, founding_wait, seed, message_bytes_max, in_flight_bytes_max,
+        in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max
+    }
+    Now { monotonic, wall }
+    Question { from, number, term, index, time, question }
+    Outputs { messages, write, install, apply, proposed, reads, questions, answers, fetch, pieces, snapshot_replies, events }
+    Write { number, hard_state, base, entries }
+    Fetch { to, first, last, bytes_max }
+}
+
+codec_enum! {
+    State as "state" { Follower = 0, PreCandidate = 1, Candidate = 2, Leader = 3 }
+    Input as "input" {
+        Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { ticket, proposal } = 3, Read(ticket) = 4,
+        Ask(ticket, question) = 5, Answer(question, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
+        Fetched(to, entries) = 9, SetTiming(timing) = 10, Compact(index) = 11, SnapshotStored(base) = 12,
+        Accepting(accepting) = 13, TransferLeadership(to) = 14
+    }
+    Apply as "batch" { Nothing = 0, Entries(slices) = 1, Stored { first, last } = 2 }
+    Event as "event" {
+        Leadership { term, leader, state } = 0, Campaigns(campaign) = 1, VoteRefused(candidate, reason) = 2,
+        SteppedDown(reason) = 3, Removed = 4, Replaced(version) = 5, Diverged(at) = 6, Outnumbered = 7, Matches(member) = 8,
+        LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11
+    }
+    Campaign as "campaign" { Silence(leader, time) = 0, Transfer(leader) = 1 }
+    VoteRefusal as "vote refusal" { HasLeader(leader) = 0, OldLog(last) = 1, OldTerm = 2, Voted(other) = 3, NoPart = 4 }
+    StepDown as "reason to step down" {
+        Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5
+    }
+    IgnoreReason as "reason to ignore" {
+        OtherRecipient = 0, SenderIncarnation = 1, RecipientIncarnation = 2, FormerBoot = 3, DistantTerm = 4
+    }
+}
