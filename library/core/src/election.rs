@@ -271,7 +271,7 @@ impl Common {
     /// Whether a log that ends with `last` is at least as up-to-date as this one (Raft, section 5.4.1). Entries that this replica
     /// has lost count as if it still had them.
     fn is_up_to_date(&self, last: Position) -> bool {
-        last >= self.log.last() && Some(last) >= self.part.lost_up_to
+        last >= self.log.last() && Some(last) >= self.lost_up_to
     }
 
     /// Returns why a candidate whose log ends with `last` gets no vote, if its log is the reason.

@@ -6,6 +6,7 @@ use core::hash::{Hash, Hasher};
 use crate::message::VoteKind;
 use crate::raft::{Raft, ServerState};
 use crate::random::Random;
+use crate::standing::Standing;
 use crate::{Config, Membership, Now, Outputs, Position, ReplicaId, State};
 
 /// A follower that is in contact with its leader.
@@ -146,8 +147,8 @@ impl Raft {
         ];
         times.extend(&mut common.disk.busy_since);
         times.extend(&mut common.no_step_down_before);
-        if let Some(founding) = &mut common.part.founding {
-            times.push(&mut founding.until);
+        if let Standing::Bootstrapping { until, .. } = &mut common.standing {
+            times.push(until);
         }
         if let ServerState::Leader(leader) = &mut self.state {
             times.push(&mut leader.committed_at);

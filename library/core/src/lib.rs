@@ -6,7 +6,7 @@
 //!
 //! Reading order, with the [paper](https://raft.github.io/raft.pdf) open: `raft.rs` has the state, and calls the parts
 //! of the algorithm. `election.rs` elects a leader. `leader.rs`, `replication.rs`, `progress.rs` and `follower.rs`
-//! replicate the log. `log.rs` and `disk.rs` keep it. Then, in any order: `membership.rs`, `part/` (who takes part, and who doesn't),
+//! replicate the log. `log.rs` and `disk.rs` keep it. Then, in any order: `membership.rs`, `standing/` (who takes part, and who doesn't),
 //! `snapshot.rs`, `reads.rs`, `transfer.rs`. `docs/paper.md` names the function for each line of the paper's figure 2.
 //! `ARCHITECTURE.md` lists the safety rules that comments cite by their numbers.
 
@@ -30,7 +30,6 @@ mod membership;
 pub mod message;
 mod outbox;
 mod output;
-mod part;
 mod progress;
 mod proposals;
 mod questions;
@@ -41,6 +40,7 @@ mod reads;
 mod replication;
 mod runs;
 mod snapshot;
+mod standing;
 mod timers;
 mod transfer;
 mod types;

@@ -12,14 +12,14 @@ use crate::leader::Leader;
 use crate::log::Log;
 use crate::message::Body;
 use crate::outbox::Outbox;
-use crate::part::{Part, Peer};
 use crate::proposals::Forwards;
 use crate::random::Random;
 use crate::reads::Reads;
+use crate::standing::{Peer, Standing};
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Config, ConfigError, Event, IgnoreReason, Input, Message, Now, Outputs, ReplicaId, Restored,
-    State, Timing, codec_enum, codec_struct,
+    Config, ConfigError, Event, IgnoreReason, Input, Message, Now, Outputs, Position, ReplicaId,
+    Restored, State, Timing, codec_enum, codec_struct,
 };
 
 /// The most that one message raises the term.
@@ -87,7 +87,9 @@ pub(crate) struct Common {
     pub(crate) committed: u64,
     pub(crate) log: Log,
 
-    pub(crate) part: Part,
+    pub(crate) standing: Standing,
+    /// As in [`HardState`](crate::HardState).
+    pub(crate) lost_up_to: Option<Position>,
     /// The leader of this term, if it is known.
     pub(crate) leader: Option<ReplicaId>,
     /// How often the term has risen since there was a leader.
@@ -121,7 +123,7 @@ pub(crate) struct Common {
 
 codec_struct! {
     Common {
-        config, now, random, peers, outbox, term, vote, committed, log, part, leader, leaderless_terms, follower, reads, forwards,
+        config, now, random, peers, outbox, term, vote, committed, log, standing, lost_up_to, leader, leaderless_terms, follower, reads, forwards,
         last_contact, promised_until, election_at, heartbeat_at, own_timing, group_timing, no_step_down_before, disk, accepting,
         applying, out, reported
      }
@@ -149,7 +151,8 @@ impl Raft {
                 .committed
                 .clamp(log.base().index, log.last().index),
             log,
-            part: Part::new(&hard_state),
+            standing: Standing::new(&hard_state),
+            lost_up_to: hard_state.lost_up_to,
             leader: None,
             leaderless_terms: 0,
             follower: FollowerState::default(),
@@ -249,7 +252,7 @@ impl Raft {
     }
 
     fn wake(&mut self) {
-        if self.common.part.diverged_at.is_some() {
+        if self.common.standing.diverged_at().is_some() {
             (self.common.heartbeat_at, self.common.election_at) = (u64::MAX, u64::MAX);
             return;
         }
@@ -288,7 +291,7 @@ impl Raft {
 
     fn handle_message(&mut self, message: Box<Message>) {
         let (from, term) = (message.from, message.term);
-        if self.common.part.diverged_at.is_some() {
+        if self.common.standing.diverged_at().is_some() {
             return;
         }
         match self.common.admit(&message) {
@@ -389,7 +392,7 @@ impl Raft {
     fn follow_leader(&mut self, leader: ReplicaId) {
         self.become_follower(self.common.term, Some(leader));
         // The leader knows this data directory, or none with this id yet.
-        self.common.part.founding = None;
+        self.common.end_founding();
         self.common.last_contact = self.common.now.monotonic;
         self.common.leaderless_terms = 0;
         self.common.reset_election_timer();

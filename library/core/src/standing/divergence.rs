@@ -16,6 +16,7 @@
 //! The leader's entries may come as a snapshot. That says where its last terms began, and so what entry it has in place of the
 //! newest committed one here.
 
+use super::Standing;
 use crate::raft::{Common, Raft};
 use crate::{Event, Position};
 
@@ -29,8 +30,8 @@ impl Common {
     /// Reports the divergence once it is durable.
     pub(crate) fn report_divergence(&mut self) {
         let durable = self
-            .part
-            .diverged_at
+            .standing
+            .diverged_at()
             .filter(|_| self.disk.is_hard_state_durable());
         self.out.events.extend(durable.map(Event::Diverged));
     }
@@ -40,7 +41,7 @@ impl Raft {
     /// The leader has another entry at this position than the one that is committed here.
     pub(crate) fn diverge(&mut self, at: Position) {
         self.become_follower(self.common.term, None);
-        self.common.part.diverged_at = Some(at);
+        self.common.standing = Standing::Diverged { at };
         self.common.disk.save_hard_state();
     }
 }

@@ -15,23 +15,11 @@
 
 use alloc::collections::BTreeSet;
 
+use super::Standing;
 use crate::config::nanos;
 use crate::message::Body;
 use crate::raft::Common;
-use crate::{Event, ReplicaId, codec_struct};
-
-/// The state of a founder that asks the others.
-#[derive(Clone, Debug, Hash)]
-pub(crate) struct Founding {
-    /// The founders that have not answered.
-    silent: BTreeSet<ReplicaId>,
-    /// When this replica stops waiting for them.
-    pub(crate) until: u64,
-}
-
-codec_struct! {
-    Founding { silent, until }
-}
+use crate::{Event, ReplicaId};
 
 impl Common {
     /// Begins to ask the other founders, if this replica has no data and has never voted.
@@ -41,20 +29,22 @@ impl Common {
         let others = BTreeSet::from_iter(self.other_voters());
         let wait = nanos(self.config.founding_wait);
         if is_founder && is_new && !others.is_empty() && wait > 0 && self.may_vote() {
-            self.part.founding = Some(Founding {
+            self.standing = Standing::Bootstrapping {
                 silent: others,
                 until: self.now.monotonic + wait,
-            });
+            };
             self.heartbeat_at = self.now.monotonic;
         }
     }
 
     /// Every heartbeat interval: asks the founders that have not answered.
     pub(crate) fn ask_founders(&mut self) {
-        let founding = &mut self.part.founding;
-        founding.take_if(|founding| self.now.monotonic >= founding.until);
-        let Some(founding) = founding else { return };
-        let silent = founding.silent.clone();
+        let Standing::Bootstrapping { silent, until } = self.standing.clone() else {
+            return;
+        };
+        if self.now.monotonic >= until {
+            return self.end_founding();
+        }
         let request = Body::RequestVote(self.pre_vote());
         for founder in silent {
             self.send(founder, request.clone());
@@ -64,10 +54,18 @@ impl Common {
 
     /// Another founder has answered, whatever it says. Its vote for this replica wouldn't count yet.
     pub(crate) fn founder_answered(&mut self, from: ReplicaId) {
-        self.part.founding.take_if(|founding| {
-            founding.silent.remove(&from);
-            founding.silent.is_empty()
-        });
+        if let Standing::Bootstrapping { silent, .. } = &mut self.standing {
+            silent.remove(&from);
+            if silent.is_empty() {
+                self.end_founding();
+            }
+        }
+    }
+
+    pub(crate) fn end_founding(&mut self) {
+        if let Standing::Bootstrapping { .. } = self.standing {
+            self.standing = Standing::Member;
+        }
     }
 
     /// Tells a replica that asks for votes that its member is bound to another data directory, if that is committed.
@@ -82,9 +80,8 @@ impl Common {
 
     /// By the committed membership of this version, another data directory has this replica's id.
     pub(crate) fn handle_replaced(&mut self, version: u64) {
-        if !self.is_bound_here() && self.part.replaced_in.is_none() {
-            self.part.founding = None;
-            self.part.replaced_in = Some(version);
+        if !self.is_bound_here() && self.standing.replaced_in().is_none() {
+            self.standing = Standing::Wiped { version };
             self.disk.save_hard_state();
             self.report_replacement();
         }
@@ -92,14 +89,14 @@ impl Common {
 
     /// Reports that another data directory has this replica's id, if that is so.
     pub(crate) fn report_replacement(&mut self) {
-        let replaced_in = self.part.replaced_in;
+        let replaced_in = self.standing.replaced_in();
         self.out.events.extend(replaced_in.map(Event::Replaced));
     }
 
     /// Lets this replica take part again, once a committed membership has its id for this data directory.
     pub(crate) fn update_replaced(&mut self) {
-        if self.part.replaced_in.is_some() && self.is_bound_here() {
-            self.part.replaced_in = None;
+        if self.standing.replaced_in().is_some() && self.is_bound_here() {
+            self.standing = Standing::Member;
             self.disk.save_hard_state();
         }
     }

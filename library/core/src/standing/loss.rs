@@ -23,14 +23,14 @@ impl Common {
     /// Notes what this replica has acknowledged to the leader of this term, as that one remembers it.
     pub(crate) fn update_lost(&mut self, acknowledged: Option<u64>) {
         let by_this_leader = acknowledged.map(|index| Position::new(index, self.term));
-        let by_earlier_leader = self.part.lost_up_to.filter(|at| at.term < self.term);
+        let by_earlier_leader = self.lost_up_to.filter(|at| at.term < self.term);
         let lost_up_to = by_this_leader
             .or(by_earlier_leader)
             .filter(|at| *at > self.log.last());
-        if lost_up_to == self.part.lost_up_to {
+        if lost_up_to == self.lost_up_to {
             return;
         }
-        self.part.lost_up_to = lost_up_to;
+        self.lost_up_to = lost_up_to;
         self.disk.save_hard_state();
         if let Some(at) = lost_up_to {
             // It may also have lost its vote in this term. A vote for the leader harms nobody.

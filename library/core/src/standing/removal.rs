@@ -3,6 +3,7 @@
 //! The leader stops sending to a removed member, perhaps before that member has received its removal. The removed
 //! replica then asks for votes, and any member that knows the committed removal tells it.
 
+use super::Standing;
 use crate::message::Body;
 use crate::raft::Common;
 use crate::{Event, Member, ReplicaId};
@@ -21,15 +22,18 @@ impl Common {
     pub(crate) fn update_was_member(&mut self) {
         let committed = self.log.memberships_up_to(self.committed);
         let mut own = committed.filter_map(|membership| membership.member(self.config.id));
-        self.part.was_member =
-            self.part.was_member || own.any(|member| member.may_be(self.config.incarnation));
+        if self.standing == Standing::Joining
+            && own.any(|member| member.may_be(self.config.incarnation))
+        {
+            self.standing = Standing::Member;
+        }
     }
 
     /// Tells a replica that asks for votes that it was removed, if that is committed.
     ///
     /// The message names the data directory: a new replica with the same id must not take it for its own removal.
     pub(crate) fn tell_if_removed(&mut self, to: ReplicaId, incarnation: u64) {
-        if !self.part.was_member {
+        if self.standing == Standing::Joining {
             return;
         }
         if let Some(version) = self.removed_by(to) {
@@ -55,15 +59,18 @@ impl Common {
 
     /// This replica was removed by the membership of this version.
     pub(crate) fn handle_removed(&mut self, version: u64) {
-        let is_news = version >= self.log.membership().version && version > self.part.removed_in;
-        if self.part.was_member && is_news {
-            self.part.removed_in = version;
-            self.out.events.push(Event::Removed);
+        if version < self.log.membership().version {
+            return;
         }
-    }
-
-    /// Whether this replica was removed, and knows no newer membership.
-    pub(super) fn is_removed(&self) -> bool {
-        self.part.removed_in > self.log.membership().version
+        match self.standing {
+            Standing::Joining | Standing::Diverged { .. } => return,
+            Standing::Removed { version: known } if version <= known => return,
+            Standing::Member | Standing::Removed { .. } => {
+                self.standing = Standing::Removed { version }
+            }
+            // It must not get the right to vote by this.
+            Standing::Bootstrapping { .. } | Standing::Wiped { .. } => {}
+        }
+        self.out.events.push(Event::Removed);
     }
 }
