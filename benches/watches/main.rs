@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::request_op::Request;
 use little_raft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest, WatchResponse};
-use little_raft_benches::{Bound, Options, Report, Spread};
+use little_raft_benches::{Bound, Options, Product, Report, Spread};
 use side::Side;
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
@@ -84,8 +84,8 @@ fn sides(options: &Options) -> [Side; 2] {
     let ours = options.or("--little-raft", PathBuf::from("target/release/little-raft"));
     let etcd: PathBuf = options.find("--etcd").expect("--etcd names etcd's binary");
     [
-        Side::start("little-raft", &ours, &["serve"], &dir),
-        Side::start("etcd", &etcd, &[], &dir),
+        Side::start(&Product::little_raft(ours), &dir),
+        Side::start(&Product::etcd(etcd), &dir),
     ]
 }
 

@@ -1,14 +1,13 @@
-//! One server process, which takes etcd's flags.
+//! One server, and its clients.
 
-use std::net::TcpListener;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_api::etcdserverpb::watch_client::WatchClient;
 use little_raft_api::etcdserverpb::watch_request::RequestUnion;
 use little_raft_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use little_raft_benches::{Addresses, Product, Server};
 use tonic::Streaming;
 use tonic::codegen::tokio_stream::{StreamExt, once, pending};
 use tonic::transport::Channel;
@@ -16,41 +15,20 @@ use tonic::transport::Channel;
 /// Longer than a busy machine needs to start a server.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// A running server; its process and its directory are gone when this is.
+/// A server that is a group by itself.
 pub struct Side {
     pub name: &'static str,
-    process: Child,
+    server: Server,
     url: String,
-    dir: PathBuf,
 }
 
 impl Side {
-    /// Starts `program` with `first` before etcd's flags.
-    pub fn start(name: &'static str, program: &Path, first: &[&str], parent: &Path) -> Self {
-        let dir = parent.join(format!("{name}-{}", std::process::id()));
-        let (url, peer) = (free_url(), free_url());
-        let process = Command::new(program)
-            .args(first)
-            .arg("--data-dir")
-            .arg(&dir)
-            .args([
-                "--listen-client-urls",
-                &url,
-                "--advertise-client-urls",
-                &url,
-            ])
-            .args(["--listen-peer-urls", &peer])
-            .args(["--initial-advertise-peer-urls", &peer])
-            .args(["--initial-cluster", &format!("default={peer}")])
-            .args(["--log-level", "error"])
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap_or_else(|error| panic!("{} doesn't start: {error}", program.display()));
+    pub fn start(product: &Product, parent: &Path) -> Self {
+        let own = Addresses::free();
         Self {
-            name,
-            process,
-            url,
-            dir,
+            name: product.name,
+            server: Server::start(product, own, &[own], parent),
+            url: format!("http://{}", own.client),
         }
     }
 
@@ -76,19 +54,11 @@ impl Side {
 
     /// Returns the memory of the process.
     pub fn memory_mib(&self) -> f64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()));
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.server.pid()));
         let status = status.expect("it runs, on Linux");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
         kib.expect("it is listed").parse::<f64>().expect("a number") / 1024.0
-    }
-}
-
-impl Drop for Side {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -108,10 +78,4 @@ pub async fn watch(
     let mut answers = answers.into_inner();
     answers.message().await.expect("nothing disturbs it");
     answers
-}
-
-/// On a port that was free a moment ago.
-fn free_url() -> String {
-    let socket = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    format!("http://{}", socket.local_addr().expect("it is bound"))
 }

@@ -1,0 +1,115 @@
+//! TCP relays in front of the peer ports. They can cut off one member silently and in both directions.
+//!
+//! A relay asks Linux which process has connected. So it knows no product's protocol, and needs no privileges.
+
+use std::path::Path;
+use std::{fs, io};
+
+use little_raft_benches::Addresses;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::{JoinSet, spawn_blocking};
+
+/// The relays of one group. They end when this value is dropped.
+#[derive(Default)]
+pub struct Relays {
+    /// The process that is cut off.
+    cut_off: watch::Sender<Option<u32>>,
+    listeners: JoinSet<()>,
+}
+
+impl Relays {
+    /// Adds a relay in front of the process `acceptor`, for connections from the processes `group`.
+    pub async fn add(&mut self, addresses: Addresses, acceptor: u32, group: [u32; 3]) {
+        let listener = TcpListener::bind(addresses.advertised).await;
+        let listener = listener.expect("the port is free");
+        let relay = Relay {
+            addresses,
+            acceptor,
+            group,
+            cut_off: self.cut_off.subscribe(),
+        };
+        self.listeners.spawn(async move {
+            loop {
+                let (stream, _) = listener.accept().await.expect("the relay listens");
+                // Both ends notice a failed connection, so the result is ignored.
+                tokio::spawn(relay.clone().serve(stream));
+            }
+        });
+    }
+
+    /// Holds back all data from and to one process, or none. Held data arrives late but in order, as with TCP.
+    pub fn cut_off(&self, process: Option<u32>) {
+        self.cut_off.send_replace(process);
+    }
+}
+
+#[derive(Clone)]
+struct Relay {
+    addresses: Addresses,
+    acceptor: u32,
+    group: [u32; 3],
+    cut_off: watch::Receiver<Option<u32>>,
+}
+
+impl Relay {
+    async fn serve(self, mut near: TcpStream) -> io::Result<()> {
+        let ports = (near.peer_addr()?.port(), near.local_addr()?.port());
+        let dialer = spawn_blocking(move || owner(ports, self.group)).await?;
+        let dialer = dialer.ok_or(io::ErrorKind::NotConnected)?;
+        self.connected_to(dialer).await?;
+        let mut far = TcpStream::connect(self.addresses.peer).await?;
+        near.set_nodelay(true)?;
+        far.set_nodelay(true)?;
+        let (from_dialer, to_dialer) = near.split();
+        let (from_acceptor, to_acceptor) = far.split();
+        tokio::select! {
+            ended = self.carry(dialer, from_dialer, to_acceptor) => ended,
+            ended = self.carry(dialer, from_acceptor, to_dialer) => ended,
+        }
+    }
+
+    /// Forwards one direction of a connection. Its end is held back like its data.
+    async fn carry(
+        &self,
+        dialer: u32,
+        mut from: ReadHalf<'_>,
+        mut to: WriteHalf<'_>,
+    ) -> io::Result<()> {
+        let mut buffer = vec![0; 16 << 10];
+        loop {
+            let read = from.read(&mut buffer).await;
+            self.connected_to(dialer).await?;
+            match read? {
+                0 => return Ok(()),
+                bytes => to.write_all(&buffer[..bytes]).await?,
+            }
+        }
+    }
+
+    /// Waits until neither the dialer nor the acceptor is cut off.
+    async fn connected_to(&self, dialer: u32) -> io::Result<()> {
+        let is_open = |it: &Option<u32>| *it != Some(dialer) && *it != Some(self.acceptor);
+        let mut cut_off = self.cut_off.clone();
+        let opened = cut_off.wait_for(is_open).await;
+        opened.map(drop).map_err(io::Error::other)
+    }
+}
+
+/// Returns the process that has the socket with this local and remote port. There is none if it is closed already.
+fn owner((local, remote): (u16, u16), processes: [u32; 3]) -> Option<u32> {
+    let (local, remote) = (format!(":{local:04X}"), format!(":{remote:04X}"));
+    let sockets = fs::read_to_string("/proc/net/tcp").expect("this is Linux");
+    let socket = sockets.lines().find_map(|line| {
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        let is_it = columns[1].ends_with(&local) && columns[2].ends_with(&remote);
+        is_it.then(|| format!("socket:[{}]", columns[9]))
+    })?;
+    processes.into_iter().find(|process| {
+        let files = fs::read_dir(format!("/proc/{process}/fd"));
+        let mut files = files.into_iter().flatten().flatten();
+        files.any(|file| fs::read_link(file.path()).is_ok_and(|it| it == Path::new(&socket)))
+    })
+}
