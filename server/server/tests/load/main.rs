@@ -13,6 +13,7 @@ mod regroup;
 mod renewals;
 mod slow_watchers;
 mod strangers;
+mod survivors;
 mod three;
 mod turns;
 mod unread;

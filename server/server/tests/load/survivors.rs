@@ -1,0 +1,82 @@
+//! A dead leader costs the clients of the other members no call. The benchmark `survivors` has more faults, and times.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+
+use little_raft_api::etcdserverpb::PutRequest;
+use little_raft_api::etcdserverpb::kv_client::KvClient;
+use little_raft_cli::demo::replicas::COUNT;
+use tokio::task::JoinSet;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::three::Three;
+use crate::turns::block_on;
+
+const KILLS: usize = 3;
+const CLIENTS: usize = 16;
+
+/// The state that the clients of one round share with the test.
+#[derive(Default)]
+struct Round {
+    acknowledged: AtomicI64,
+    is_killed: AtomicBool,
+}
+
+#[test]
+fn clients_of_the_survivors_lose_no_call_and_each_put_is_applied_once() {
+    block_on(async {
+        let mut three = Three::start(&[]).await;
+        for kill in 0..KILLS {
+            let leader = three.all_follow().await;
+            let prefix = format!("{kill}/");
+            let puts = write_while_killed(&mut three, leader, &prefix).await;
+            let survivor = &three.clients[(leader + 1) % COUNT];
+            let (_, keys) = survivor.get_all(&prefix, None).await.expect("two answer");
+            let versions: Vec<_> = keys.iter().map(|it| (&it.key[..], it.version)).collect();
+            let puts: Vec<_> = puts.iter().map(|(key, n)| (key.as_bytes(), *n)).collect();
+            assert_eq!(versions, puts);
+            three.replicas.start(leader).expect("the program starts");
+        }
+    });
+}
+
+/// Kills the leader while clients write through the others. Returns each key with its acknowledged puts, sorted.
+async fn write_while_killed(three: &mut Three, leader: usize, prefix: &str) -> Vec<(String, i64)> {
+    let round = Arc::new(Round::default());
+    let mut clients = JoinSet::new();
+    for number in 0..CLIENTS {
+        let channel = three.clients[(leader + 1 + number % 2) % COUNT].channel();
+        let key = format!("{prefix}{number}");
+        clients.spawn(write(channel, key, Arc::clone(&round)));
+    }
+    let is_busy = || round.acknowledged.load(Relaxed) >= 4 * CLIENTS as i64;
+    three
+        .until("the first puts", async |_| is_busy().then_some(()))
+        .await;
+    three.replicas.kill(leader);
+    round.is_killed.store(true, Relaxed);
+    let results: Result<Vec<_>, _> = clients.join_all().await.into_iter().collect();
+    let mut puts = results.expect("no call fails");
+    puts.sort();
+    puts
+}
+
+/// Puts a key without pauses or retries. The last put begins after the kill.
+async fn write(channel: Channel, key: String, round: Arc<Round>) -> Result<(String, i64), Status> {
+    let mut kv = KvClient::new(channel);
+    let mut puts = 0;
+    loop {
+        let is_last = round.is_killed.load(Relaxed);
+        let put = PutRequest {
+            key: key.clone().into(),
+            ..PutRequest::default()
+        };
+        kv.put(put).await?;
+        puts += 1;
+        round.acknowledged.fetch_add(1, Relaxed);
+        if is_last {
+            return Ok((key, puts));
+        }
+    }
+}
