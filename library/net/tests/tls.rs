@@ -1,6 +1,5 @@
 //! Replicas under TLS, with certificates made here.
 
-#[path = "../../../server/server/tests/common/authority.rs"]
 mod authority;
 mod common;
 

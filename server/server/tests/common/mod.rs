@@ -2,6 +2,7 @@
 
 #![allow(dead_code)] // each test uses its part
 
+#[path = "../../../../library/net/tests/authority/mod.rs"]
 pub mod authority;
 #[path = "../../../../library/wal/tests/skipped/mod.rs"]
 pub mod skipped;
