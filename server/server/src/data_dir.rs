@@ -1,13 +1,14 @@
 //! The contents of a data directory: the log, and beside it the store of a full replica or the mark of a witness.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use little_raft::Storage;
 use little_raft::builtin::WalStorage;
 use little_raft::storage::Identity;
+use little_raft::{ReplicaId, Storage};
 use rustix::io::Errno;
 
 const MARK: &str = "This directory is a witness's: little-raft serve --witness\n";
@@ -87,6 +88,35 @@ pub(crate) fn store_file(data_dir: &Path) -> PathBuf {
 /// Returns the file with the key that signs this member's simple tokens.
 pub(crate) fn token_key_file(data_dir: &Path) -> PathBuf {
     data_dir.join("token.key")
+}
+
+/// Returns the file with the names of members: on each line an id, a space and a name.
+fn names_file(data_dir: &Path) -> PathBuf {
+    data_dir.join("names")
+}
+
+/// Notes the names of members for `play`. It can't read them from the store, which a running server has locked.
+pub(crate) fn note_names<'a>(
+    data_dir: &Path,
+    names: impl Iterator<Item = (ReplicaId, &'a str)>,
+) -> io::Result<()> {
+    let noted = self::names(data_dir);
+    let mut all = noted.clone();
+    let names = names.filter(|(_, name)| !name.is_empty());
+    all.extend(names.map(|(id, name)| (id.to_string(), name.to_owned())));
+    if all == noted {
+        return Ok(());
+    }
+    let lines = all.iter().map(|(id, name)| format!("{id} {name}\n"));
+    create(&names_file(data_dir))?.write_all(lines.collect::<String>().as_bytes())
+}
+
+/// Returns the noted names by id. A missing or unreadable file has none.
+pub(crate) fn names(data_dir: &Path) -> BTreeMap<String, String> {
+    let text = fs::read_to_string(names_file(data_dir)).unwrap_or_default();
+    let pairs = text.lines().filter_map(|line| line.split_once(' '));
+    let pairs = pairs.filter(|(id, name)| !id.is_empty() && !name.is_empty());
+    pairs.map(|(id, name)| (id.into(), name.into())).collect()
 }
 
 /// Creates the directory, or checks that it belongs to the same kind of member. The log can check that too, but only

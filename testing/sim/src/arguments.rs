@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
@@ -36,6 +37,9 @@ pub(crate) struct Arguments {
     /// Print each event
     #[arg(long)]
     pub(crate) trace: bool,
+    /// Run only the first seed, and write the records of its replicas to this file. `little-raft play FILE` shows them
+    #[arg(long, value_name = "FILE")]
+    pub(crate) record: Option<PathBuf>,
     /// Run all seeds even if some fail
     #[arg(long)]
     pub(crate) go_on: bool,
@@ -58,7 +62,10 @@ impl Arguments {
     }
 
     pub(crate) fn range(&self) -> Range<u64> {
-        let seeds = self.minutes.map_or(self.seeds, |_| u64::MAX);
+        let seeds = match self.record {
+            Some(_) => 1,
+            None => self.minutes.map_or(self.seeds, |_| u64::MAX),
+        };
         self.start..self.start.saturating_add(seeds)
     }
 
@@ -71,7 +78,7 @@ impl Arguments {
             faults: faults.unwrap_or_else(|text| wrong(text).exit()),
             rough_ms: self.rough_ms,
             trace: self.trace,
-            record: false,
+            record: self.record.is_some(),
         }
     }
 

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
+use little_raft::record::simulated;
 use little_raft_sim::{Histogram, Options, Report, Simulation, in_order};
 
 use arguments::Arguments;
@@ -19,8 +20,10 @@ fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|_| {}));
     let began = Instant::now();
     let mut tally = Tally::default();
+    let mut records = Vec::new();
     let visit = |report: &Report| {
         tally.add(report);
+        records.clone_from(&report.records);
         print::report(report, &arguments);
         let has_failed = report.violation.is_some() && !arguments.go_on;
         match has_failed || arguments.is_over(began.elapsed()) {
@@ -32,6 +35,12 @@ fn main() -> ExitCode {
     let run = |seed| simulation(&options).run(seed);
     in_order(arguments.range(), arguments.jobs(), run, visit);
     print::tally(&tally, began.elapsed(), &arguments);
+    if let Some(file) = &arguments.record
+        && let Err(error) = simulated::write(file, &records)
+    {
+        eprintln!("can't write {}: {error}", file.display());
+        return ExitCode::FAILURE;
+    }
     let is_uncovered = arguments.coverage && tally.coverage.first_missed().is_some();
     ExitCode::from(u8::from(!tally.failed.is_empty() || is_uncovered))
 }

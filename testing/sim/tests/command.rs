@@ -3,6 +3,9 @@
 
 use std::process::Command;
 
+use little_raft::record::{simulated, timeline_of};
+use little_raft_sim::{Histogram, Simulation};
+
 fn last_line(arguments: &[&str]) -> String {
     let command = Command::new(env!("CARGO_BIN_EXE_littleraft-sim"))
         .args(arguments)
@@ -37,4 +40,25 @@ fn the_last_line_says_the_same_with_any_number_of_jobs() {
         assert!(alone.contains(&format!("\"{name}\": ")), "{alone}");
     }
     assert!(alone.contains("\"coverage\": {\""), "{alone}");
+}
+
+#[test]
+fn the_file_of_a_seed_has_the_events_of_its_run_at_their_times() {
+    let file = format!("{}/run-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    last_line(&["--start", "7", "--rough-ms", "2000", "--record", &file]);
+    let written = simulated::read(file.as_ref()).expect("the simulator has written it");
+
+    let mut simulation =
+        Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
+    simulation.options.rough_ms = 2_000;
+    simulation.options.record = true;
+    let events = |records| format!("{:?}", timeline_of(records).expect("they are played"));
+    let run = simulation.run(7).records;
+    assert!(events(&run).contains("Leader"));
+    assert!(events(&written) == events(&run));
+
+    let whole = std::fs::read(&file).expect("it is there");
+    std::fs::write(&file, &whole[..whole.len() - 1]).expect("it is writable");
+    assert!(simulated::read(file.as_ref()).is_err());
+    std::fs::remove_file(file).expect("it is there");
 }

@@ -24,6 +24,9 @@ pub mod playback;
 #[doc(hidden)]
 pub mod player;
 #[cfg(feature = "wal")]
+#[doc(hidden)]
+pub mod simulated;
+#[cfg(feature = "wal")]
 mod timeline;
 
 #[cfg(feature = "wal")]

@@ -20,7 +20,7 @@ use crate::engine::Frame;
 pub struct Record {
     /// Its data directory. Errors name it.
     dir: PathBuf,
-    parts: Vec<Part>,
+    pub(super) parts: Vec<Part>,
 }
 
 /// A part of a record.

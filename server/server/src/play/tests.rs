@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use little_raft_page::frame::{Condition, Frame, Happened, Message, Replica, State};
+use little_raft_sim::{Histogram, Simulation};
 
 use super::*;
 

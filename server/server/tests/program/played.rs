@@ -7,6 +7,28 @@ use crate::common::skipped::skipped;
 use crate::ctl::{ctl, soon, text, until};
 use crate::flushed::strace;
 
+/// Returns whether a text has a word that is as long as the id of a server, and hexadecimal.
+fn has_an_id(text: &str) -> bool {
+    let mut words = text.split(|it: char| !it.is_ascii_hexdigit());
+    words.any(|word| word.len() > 12)
+}
+
+#[test]
+fn members_are_called_by_their_names_also_if_their_record_is_missing() {
+    let servers = Server::three();
+    let leader = block_on(leader(&servers));
+    let follower = (leader + 1) % 3;
+    let dir = servers[follower].flag("--data-dir");
+    let play = || text(&ctl(&["play", "--text", &dir]).stdout);
+    until("the record has a leader", || play().contains(": follows "));
+    let story = play();
+    assert!(
+        story.contains(&format!(" m{follower}: follows ")),
+        "{story}"
+    );
+    assert!(!has_an_id(&story), "{story}");
+}
+
 #[test]
 fn an_election_caused_by_a_slow_flush_is_explained_from_the_records() {
     let mut servers = Server::three();
