@@ -37,7 +37,6 @@ mod maintenance;
 mod members;
 mod metrics;
 mod migration;
-mod operations;
 mod page;
 mod past;
 mod played;

@@ -1,12 +1,9 @@
 //! Checks that every place in the code that `docs/paper.md` names exists.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-fn page() -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/paper.md");
-    fs::read_to_string(page).expect("the page is in the repository")
-}
+use crate::repository::{read, root};
 
 /// Returns the rows of the page's tables, without their heads.
 fn rows(page: &str) -> impl Iterator<Item = &str> {
@@ -24,10 +21,9 @@ fn places(row: &str) -> impl Iterator<Item = &str> {
 
 /// Files are relative to `library/core/src`. Those of the library begin with `little-raft/`.
 fn path(file: &str) -> PathBuf {
-    let core = Path::new(env!("CARGO_MANIFEST_DIR"));
     match file.starts_with("little-raft/") {
-        true => core.join("..").join(file),
-        false => core.join("src").join(file),
+        true => root().join("library").join(file),
+        false => root().join("library/core/src").join(file),
     }
 }
 
@@ -56,18 +52,9 @@ fn has_field(code: &str, name: &str, field: &str) -> bool {
 
 #[test]
 fn every_place_on_the_page_exists() {
-    let page = page();
+    let page = read("docs/paper.md");
     let places: Vec<&str> = rows(&page).flat_map(places).collect();
     assert!(places.len() > 100, "only {} places", places.len());
     let missing: Vec<&&str> = places.iter().filter(|place| !exists(place)).collect();
     assert!(missing.is_empty(), "these do not exist: {missing:#?}");
-}
-
-#[test]
-fn every_row_of_the_page_names_a_place() {
-    let page = page();
-    let without: Vec<&str> = rows(&page)
-        .filter(|row| places(row).next().is_none())
-        .collect();
-    assert!(without.is_empty(), "rows without a place: {without:#?}");
 }

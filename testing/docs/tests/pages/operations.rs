@@ -1,21 +1,25 @@
 //! docs/operations.md explains every message with which the server ends or refuses to start, and no others. No message
 //! advises to delete data: it could be the last complete copy.
 
-use std::fs;
 use std::path::Path;
+
+use crate::repository::{files, read};
 
 /// The types whose messages can end the server.
 const ENDINGS: &[(&str, &[&str])] = &[
-    ("server/src/config/error.rs", &["ConfigError"]),
-    ("server/src/serve.rs", &["ServeError"]),
-    ("server/src/api/tokens/jwt.rs", &["JwtError"]),
-    ("server/src/data_dir.rs", &["DirError"]),
-    ("server/src/store/error.rs", &["StoreError"]),
+    ("server/server/src/config/error.rs", &["ConfigError"]),
+    ("server/server/src/serve.rs", &["ServeError"]),
+    ("server/server/src/api/tokens/jwt.rs", &["JwtError"]),
+    ("server/server/src/data_dir.rs", &["DirError"]),
+    ("server/server/src/store/error.rs", &["StoreError"]),
     (
-        "little-raft/src/error.rs",
+        "library/little-raft/src/error.rs",
         &["StartError", "StorageError", "StopReason"],
     ),
-    ("wal/src/error.rs", &["Damage", "OpenError", "AppendError"]),
+    (
+        "library/wal/src/error.rs",
+        &["Damage", "OpenError", "AppendError"],
+    ),
 ];
 /// Parts of a message that have as many characters are not found by chance.
 const LONG: usize = 18;
@@ -30,23 +34,13 @@ const OF_THE_LIBRARY: &[&str] = &[
     "this build has no",
 ];
 
-fn document() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations.md");
-    fs::read_to_string(path).expect("it is there")
-}
-
 /// Returns a source file with each string on one line.
-fn source(path: &Path) -> String {
-    let text = fs::read_to_string(path).expect("it is there");
+fn source(path: impl AsRef<Path>) -> String {
+    let text = read(path);
     let mut parts = text.split("\\\n");
     let first = parts.next().unwrap_or_default().to_owned();
     let joined = parts.fold(first, |text, part| text + part.trim_start());
     joined.replace("\\\"", "'").replace("\\`", "`")
-}
-
-fn crates() -> &'static Path {
-    let server = Path::new(env!("CARGO_MANIFEST_DIR"));
-    server.parent().expect("it is in a folder")
 }
 
 /// Returns the messages of an error type.
@@ -92,10 +86,10 @@ fn with_placeholders(message: &str) -> String {
 
 #[test]
 fn every_message_that_ends_the_server_is_explained() {
-    let document = document();
+    let document = read("docs/operations.md");
     let mut unexplained = Vec::new();
     for (file, names) in ENDINGS {
-        let source = source(&crates().join(file));
+        let source = source(file);
         for name in *names {
             for message in messages(&source, name) {
                 let core = core(&message);
@@ -110,25 +104,22 @@ fn every_message_that_ends_the_server_is_explained() {
 
 /// Returns all sources of the crates that the server consists of.
 fn sources() -> String {
-    let mut folders: Vec<_> = ["server", "cli", "little-raft", "wal", "net"]
-        .map(|name| crates().join(name).join("src"))
-        .into();
-    let mut all = String::new();
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("it can be read") {
-            let path = entry.expect("it can be read").path();
-            match path.is_dir() {
-                true => folders.push(path),
-                false => all += &source(&path),
-            }
-        }
-    }
-    all
+    let crates = [
+        "server/server",
+        "server/cli",
+        "library/little-raft",
+        "library/wal",
+        "library/net",
+    ];
+    let paths = crates
+        .iter()
+        .flat_map(|name| files(format!("{name}/src"), "rs"));
+    paths.map(source).collect()
 }
 
 #[test]
 fn every_message_in_the_document_exists() {
-    let (document, sources) = (document(), sources());
+    let (document, sources) = (read("docs/operations.md"), sources());
     let rows = document.lines().filter_map(|line| line.strip_prefix("| `"));
     let columns = rows.filter_map(|row| row.split(" | ").next());
     let quoted = columns.flat_map(|column| column.split('`').step_by(2));
