@@ -320,7 +320,7 @@ async fn serve_store(
     stopping: watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
     let api = Arc::new(start(config, store)?);
-    note_names(config);
+    announce::note_names(config);
     let data_dir = config.data_dir.display();
     tracing::info!(id = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");
     let announcing = announce(
@@ -386,7 +386,7 @@ async fn witness(
     let metrics = Metrics::new(config.id, config.has_extensive_metrics);
     let views = Views::new(config.id);
     let replica = group(config, &metrics, &views).start_witness()?;
-    note_names(config);
+    announce::note_names(config);
     let names = config.founders.iter().map(|it| (it.id, it.name.clone()));
     let witness = Arc::new(Witness {
         replica,
@@ -405,15 +405,6 @@ async fn witness(
     let ended = serve_all(config, routers, ended, ports, stopping).await;
     let stopped = witness.replica.stop().await;
     Ok(ended.or(stopped.err()))
-}
-
-/// Notes the names that the flags give to members. Only `play` needs them, so a full disk doesn't end the start.
-fn note_names(config: &Config) {
-    let others = config.founders.iter().map(|it| (it.id, &*it.name));
-    let names = others.chain([(config.id, &*config.name)]);
-    if let Err(error) = data_dir::note_names(&config.data_dir, names) {
-        tracing::warn!(%error, "can't note the names of the members: `play` may show their ids");
-    }
 }
 
 fn start(config: &Config, store: Store) -> Result<Api, ServeError> {

@@ -11,6 +11,8 @@ use little_raft::members::Member;
 use crate::api::Api;
 use crate::command::MemberAttributes;
 use crate::command::command::Kind;
+use crate::config::Config;
+use crate::data_dir;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -96,4 +98,13 @@ fn complain_of_silence(members: &[Member]) {
         "there is no leader: a majority of the members must run and reach each other, at {}",
         addresses.join(", ")
     );
+}
+
+/// Notes the names that the flags give to members. Only `play` needs them, so a full disk doesn't end the start.
+pub(super) fn note_names(config: &Config) {
+    let others = config.founders.iter().map(|it| (it.id, &*it.name));
+    let names = others.chain([(config.id, &*config.name)]);
+    if let Err(error) = data_dir::note_names(&config.data_dir, names) {
+        tracing::warn!(%error, "can't note the names of the members: `play` may show their ids");
+    }
 }
