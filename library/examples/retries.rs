@@ -1,4 +1,4 @@
-//! A command whose outcome is unknown is proposed again, and applied once.
+//! A command is applied once: when leaders die, and with a session also when the replica dies that was asked.
 mod common;
 
 use std::time::Duration;
@@ -33,12 +33,9 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     let replicas = [start(1)?, start(2)?, start(3)?];
 
     // Each command is applied once, also if leaders die meanwhile.
-    let patience = Duration::from_secs(30);
-    let counted = replicas
-        .each_ref()
-        .map(|replica| replica.propose_once("+1", patience));
+    let counted = replicas.each_ref().map(|replica| replica.propose("+1"));
     for counted in counted {
-        println!("counted to {}", counted.wait()?.response);
+        println!("counted to {}", counted.wait()?);
     }
 
     // With a session of its own, a program can try a command again on another replica, or after its own restart.

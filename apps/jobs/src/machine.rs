@@ -5,7 +5,6 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use little_raft::state_machine::ResponseCodec;
 use little_raft::{Entry, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -154,10 +153,6 @@ impl StateMachine for Machine {
         self.snapshots.add(bytes.len());
         self.publish();
         Ok(())
-    }
-
-    fn response_codec() -> Option<ResponseCodec<Option<u64>>> {
-        Some(ResponseCodec::new())
     }
 
     fn digest(&self) -> Option<u64> {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use apps_group::{PATIENCE, ReplicaOptions};
+use apps_group::{ReplicaOptions, patiently};
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError};
 use thiserror::Error;
@@ -86,13 +86,10 @@ impl Service {
         tokio::spawn(disk::give_back(Arc::clone(&service)));
         let started = Arc::clone(&service);
         tokio::spawn(async move {
-            let start = Command::Start { first }.to_bytes();
-            while started
-                .replica
-                .propose_once(start.clone(), PATIENCE)
-                .await
-                .is_err()
-            {}
+            while started.propose(Command::Start { first }).await.is_err() {
+                // A full disk refuses it at once.
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
         });
         Ok(service)
     }
@@ -107,7 +104,7 @@ impl Service {
     /// # Errors
     /// If the outcome is not known.
     pub async fn propose(&self, command: Command) -> Result<Option<u64>, Failure> {
-        let proposed = self.replica.propose_once(command.to_bytes(), PATIENCE);
+        let proposed = self.replica.propose_with(command.to_bytes(), patiently());
         Ok(proposed.await?.response)
     }
 

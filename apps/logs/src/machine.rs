@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use little_raft::state_machine::{LibraryState, ResponseCodec};
+use little_raft::state_machine::{LibraryState};
 use little_raft::{Entry, Position, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
@@ -128,10 +128,6 @@ impl StateMachine for Machine {
         logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))?;
         self.logs = logs;
         Ok(())
-    }
-
-    fn response_codec() -> Option<ResponseCodec<u64>> {
-        Some(ResponseCodec::new())
     }
 
     fn digest(&self) -> Option<u64> {

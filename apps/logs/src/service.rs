@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use apps_group::{PATIENCE, ReplicaOptions};
+use apps_group::{ReplicaOptions, patiently};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::status::StatusWatch;
 use little_raft::{Replica, Status};
@@ -117,7 +117,7 @@ impl Service {
     /// # Errors
     /// If the outcome is not known. The same command can then be sent again.
     pub async fn push(&self, command: Vec<u8>) -> Result<u64, ProposeError> {
-        let proposed = self.replica.propose_once(command, PATIENCE);
+        let proposed = self.replica.propose_with(command, patiently());
         Ok(proposed.await?.response)
     }
 

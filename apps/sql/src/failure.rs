@@ -61,7 +61,7 @@ impl From<ProposeError> for Failure {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::DiskFull => Self::new("SQLITE_FULL", error.to_string()),
-            ProposeError::Unknown => Self::unknown(error),
+            ProposeError::Unknown(_) => Self::unknown(error),
             _ => Self::no_leader(error),
         }
     }

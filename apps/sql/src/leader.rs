@@ -100,6 +100,10 @@ impl Leader {
             return Some(address.clone());
         }
         let port = replica.ask_leader(Bytes::new()).await.ok()?;
+        if replica.status().term != status.term {
+            // The next leader may have answered.
+            return None;
+        }
         let port = std::str::from_utf8(&port).ok()?;
         let members = replica.members();
         let member = members.iter().find(|member| member.id == leader)?;

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft::state_machine::{LibraryState, Question, ResponseCodec};
+use little_raft::state_machine::{LibraryState, Question};
 use little_raft::{Bytes, Entry, Position, StateMachine};
 use serde::{Deserialize, Serialize};
 
@@ -248,12 +248,6 @@ impl StateMachine for Machine {
 
     fn answer(&self, _: &Question) -> Bytes {
         self.port.to_string().into()
-    }
-
-    fn response_codec() -> Option<ResponseCodec<Outcome>> {
-        let encode = |outcome: &Outcome| postcard::to_stdvec(outcome).expect("it is a byte").into();
-        let decode = |bytes: Bytes| postcard::from_bytes(&bytes).ok();
-        Some(ResponseCodec::with(encode, decode))
     }
 
     fn digest(&self) -> Option<u64> {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use apps_group::{PATIENCE, ReplicaOptions};
+use apps_group::{ReplicaOptions, patiently};
 use little_raft::Replica;
 use little_raft::error::ProposeError;
 use rusqlite::Connection;
@@ -146,7 +146,7 @@ impl Service {
     }
 
     fn propose(&self, command: &Command) -> Result<Outcome, ProposeError> {
-        let proposed = self.replica.propose_once(command.to_bytes(), PATIENCE);
+        let proposed = self.replica.propose_with(command.to_bytes(), patiently());
         Ok(proposed.wait()?.response)
     }
 }

@@ -36,8 +36,7 @@ pub struct Config {
     /// The most messages with entries that are on their way to a follower. With few, new proposals collect and leave
     /// together in the next message.
     pub in_flight_messages_max: usize,
-    /// A leader refuses proposals while this many bytes of its entries are uncommitted. A follower refuses them while
-    /// this many bytes of its forwarded proposals are unanswered.
+    /// A leader refuses proposals while this many bytes of its entries are uncommitted.
     pub uncommitted_bytes_max: usize,
     /// The bytes of the newest entries that are kept in memory.
     pub cache_bytes_max: usize,

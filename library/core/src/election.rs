@@ -66,7 +66,6 @@ impl Raft {
         }
         if common.leader != leader {
             common.leader = leader;
-            common.abandon_forwards();
             common.reads.restart();
         }
         if let ServerState::Follower = mem::replace(&mut self.state, ServerState::Follower) {

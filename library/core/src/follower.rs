@@ -20,7 +20,7 @@ pub(crate) struct FollowerState {
     pub(crate) verified: u64,
     /// The leader's committed index.
     leader_committed: u64,
-    /// The greatest index that was acknowledged.
+    /// The greatest index that was acknowledged, or will be after a flush.
     acknowledged: u64,
     /// A reply to an AppendEntries is due, even if it acknowledges nothing new.
     is_reply_due: bool,
@@ -41,7 +41,7 @@ impl FollowerState {
 
 impl Common {
     /// AppendEntries, receiver (Raft, figure 2). Both terms are equal. [`acknowledge`](Self::acknowledge) sends the
-    /// reply.
+    /// reply, or [`prepare_acknowledgement`](Self::prepare_acknowledgement) if there is something to flush.
     ///
     /// # Errors
     /// The leader's position that contradicts a committed entry here (see `divergence.rs`).
@@ -65,7 +65,7 @@ impl Common {
         if prev > self.committed && !self.log.contains(append.prev) {
             let hint = self.log.find_conflict_by_term(append.prev);
             let outcome = AppendOutcome::Rejected { prev, hint };
-            self.reply(from, append.stamp, 0, outcome);
+            self.send(from, self.reply(append.stamp, 0, outcome));
             return Ok(());
         }
         let is_empty = append.entries.is_empty();
@@ -164,9 +164,27 @@ impl Common {
         follower.acknowledged = follower.acknowledged.max(matched);
         follower.is_reply_due = false;
         follower.is_heartbeat_reply_due = false;
-        let stamp = follower.last_request;
+        let reply = self.reply_to_last_request(outcome);
+        self.send(leader, reply);
+    }
+
+    /// Prepares the reply that acknowledges the entries of the next write. The thread that flushes them can then send it at once.
+    ///
+    /// The reply stays true if this replica enters a later term before the flush. It is then like a reply that was slow on its way:
+    /// this replica had the entries when it voted.
+    pub(crate) fn prepare_acknowledgement(&mut self) {
+        let Some(leader) = self.leader else { return };
+        let written = self.log.last().index.min(self.follower.verified);
+        if self.out.write.is_some() && written > self.follower.acknowledged {
+            self.follower.acknowledged = written;
+            let reply = self.reply_to_last_request(AppendOutcome::Matched(written));
+            self.out.acknowledgement = Some(self.message(self.term, leader, reply));
+        }
+    }
+
+    fn reply_to_last_request(&mut self, outcome: AppendOutcome) -> Body {
         let promise = self.extend_promise();
-        self.reply(leader, stamp, promise, outcome);
+        self.reply(self.follower.last_request, promise, outcome)
     }
 
     /// Promises to vote for no other candidate for some time from now on (rule 8). Returns this time.
@@ -177,14 +195,13 @@ impl Common {
         promise
     }
 
-    fn reply(&mut self, to: ReplicaId, stamp: Stamp, promise: u64, outcome: AppendOutcome) {
-        let reply = AppendEntriesReply {
+    fn reply(&self, stamp: Stamp, promise: u64, outcome: AppendOutcome) -> Body {
+        Body::AppendEntriesReply(AppendEntriesReply {
             stamp,
             promise,
             is_fit: self.is_fit(),
             outcome,
-        };
-        self.send(to, Body::AppendEntriesReply(reply));
+        })
     }
 
     /// Rejects a request from a leader of an earlier term, which learns the newer term by that. Other old messages get
@@ -197,7 +214,7 @@ impl Common {
         };
         let hint = Position::default();
         let outcome = AppendOutcome::Rejected { prev, hint };
-        self.reply(from, Stamp::default(), 0, outcome);
+        self.send(from, self.reply(Stamp::default(), 0, outcome));
     }
 }
 

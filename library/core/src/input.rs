@@ -29,19 +29,20 @@ pub enum Input {
     Message(Box<Message>),
     /// The newest messages to this peer may be lost.
     Unreachable(ReplicaId),
-    /// Append this command to the log, or forward it to the leader. The answer comes in
-    /// [`Outputs::proposed`](crate::Outputs::proposed).
+    /// Append this command to the log, or forward it to the leader of the present term. It then comes in a [`Write`](crate::Write)
+    /// as an entry with this number, or in [`Outputs::refused`](crate::Outputs::refused), or a message was lost.
     Propose {
-        /// The caller's number for the proposal; the answer repeats it.
-        ticket: u64,
+        /// A number that no replica and no start uses again: see [`proposer_of`](crate::proposer_of). The numbers of one proposer
+        /// must rise.
+        number: u64,
         /// The proposal.
         proposal: Proposal,
     },
     /// Find the index that the state machine must have applied for a linearizable read. The answer comes in
     /// [`Outputs::reads`](crate::Outputs::reads), with this ticket.
     Read(u64),
-    /// Ask the leader's state machine. The answer comes in [`Outputs::answers`](crate::Outputs::answers), with this ticket, or a
-    /// refusal in [`Outputs::proposed`](crate::Outputs::proposed). The state machine may be asked more than once.
+    /// Ask the leader's state machine, if a leader is known. The answer comes in [`Outputs::answers`](crate::Outputs::answers), with
+    /// this number, which no start of this replica uses for another question. The question or its answer may be lost.
     Ask(u64, Bytes),
     /// Answers one of [`Outputs::questions`](crate::Outputs::questions).
     Answer(Question, Bytes),
@@ -75,8 +76,10 @@ pub struct Proposal {
     pub checksum: u32,
     /// The command, or the encoded changes.
     pub payload: Bytes,
-    /// The leader appends the proposal only if these hold.
-    pub conditions: Conditions,
+    /// The leader appends the proposal only after the one with this number, which is of the same proposer. Zero means any time.
+    pub after: u64,
+    /// The leader appends the proposal only while the membership has this version.
+    pub members_version: Option<u64>,
 }
 
 impl Proposal {
@@ -86,7 +89,8 @@ impl Proposal {
             kind,
             checksum,
             payload,
-            conditions: Conditions::default(),
+            after: 0,
+            members_version: None,
         }
     }
 
@@ -99,17 +103,6 @@ impl Proposal {
     pub fn changes(changes: &Vec<Change>) -> Self {
         Self::new(EntryKind::Membership, 0, changes.to_bytes())
     }
-}
-
-/// Conditions for appending a proposal. `None` means any value.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Conditions {
-    /// The leader's term.
-    pub leader_term: Option<u64>,
-    /// The version of the membership.
-    pub members_version: Option<u64>,
-    /// The greatest index that the new entry may have.
-    pub index_max: Option<u64>,
 }
 
 /// A change of the membership.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::message::Body;
 use crate::progress::Progress;
+use crate::proposals::Proposer;
 use crate::raft::Common;
 use crate::transfer::Transfer;
 use crate::{Entry, EntryKind, Position, Proposal, ReplicaId, StepDown, codec_struct};
@@ -20,8 +21,8 @@ pub(crate) struct Leader {
     pub(crate) term_start: u64,
     /// The bytes of all uncommitted entries.
     pub(crate) uncommitted_bytes: usize,
-    /// The number of the newest proposal that each replica has forwarded in each of its starts.
-    pub(crate) forwarded: BTreeMap<(ReplicaId, Option<(u64, u64)>), u64>,
+    /// The proposers that have proposed in this term.
+    pub(crate) proposers: BTreeMap<u32, Proposer>,
     /// The leadership transfer that is under way.
     pub(crate) transfer: Option<Transfer>,
     /// The last replica that got a TimeoutNow in this term.
@@ -38,7 +39,7 @@ pub(crate) struct Leader {
 
 codec_struct! {
     Leader {
-        progress, term_start, uncommitted_bytes, forwarded, transfer, last_transferee, disk_behind, committed_at, last_at_heartbeat,
+        progress, term_start, uncommitted_bytes, proposers, transfer, last_transferee, disk_behind, committed_at, last_at_heartbeat,
         no_priority_transfer_before
      }
 }
@@ -60,15 +61,19 @@ impl Leader {
             no_priority_transfer_before: now + common.priority_transfer_interval(),
             ..Self::default()
         };
-        leader.append(common, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+        leader.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+        // The commit of this entry tells each follower that its proposals to former leaders are lost.
+        for progress in leader.progress.values_mut() {
+            progress.awaited_commit = leader.term_start;
+        }
         leader
     }
 
     /// Appends an entry to this leader's log. It is sent when the outputs are taken.
-    pub(crate) fn append(&mut self, common: &mut Common, proposal: Proposal) -> Position {
-        let position = Position::new(common.log.last().index + 1, common.term);
+    pub(crate) fn append(&mut self, common: &mut Common, number: u64, proposal: Proposal) {
         let entry = Entry {
-            position,
+            position: Position::new(common.log.last().index + 1, common.term),
+            proposal: number,
             kind: proposal.kind,
             time: common.log.time.max(common.now.wall),
             checksum: proposal.checksum,
@@ -76,7 +81,6 @@ impl Leader {
         };
         self.uncommitted_bytes += entry.bytes();
         common.append_entry(entry);
-        position
     }
 
     /// Handles a message whose sender has the same term.
@@ -96,7 +100,7 @@ impl Leader {
             Body::AppendEntries(_) | Body::Heartbeat(_) => {}
             Body::TimeoutNow | Body::InstallSnapshot(_) | Body::BeginLogAfter(_) => {}
             // These answer requests from before this replica led.
-            Body::RequestVoteReply(_) | Body::ForwardReply(..) => {}
+            Body::RequestVoteReply(_) | Body::ForwardRefused(..) => {}
             Body::ReadIndexReply { .. } | Body::Answer(..) => {}
             // `raft.rs` handles these in any term.
             Body::RequestVote(_) | Body::LaterStart(_) => {}

@@ -6,7 +6,8 @@
 //!
 //! Reading order, with the [paper](https://raft.github.io/raft.pdf) open: `raft.rs` has the state, and calls the parts
 //! of the algorithm. `election.rs` elects a leader. `leader.rs`, `replication.rs`, `progress.rs` and `follower.rs`
-//! replicate the log. `log.rs` and `disk.rs` keep it. Then, in any order: `membership.rs`, `standing/` (who takes part, and who doesn't),
+//! replicate the log. `log.rs` and `disk.rs` keep it, and `proposals.rs` brings commands into it.
+//! Then, in any order: `membership.rs`, `standing/` (who takes part, and who doesn't),
 //! `snapshot.rs`, `reads.rs`, `transfer.rs`. `docs/paper.md` names the function for each line of the paper's figure 2.
 //! `ARCHITECTURE.md` lists the safety rules that comments cite by their numbers.
 
@@ -54,6 +55,7 @@ pub use inspect::Follower;
 pub use log::term_at;
 pub use message::Message;
 pub use output::*;
+pub use proposals::proposer_of;
 pub use questions::Question;
 pub use raft::Raft;
 pub use runs::Runs;

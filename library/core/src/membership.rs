@@ -19,8 +19,8 @@ use crate::progress::Progress;
 use crate::raft::Common;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Change, ChangeError, Codec, Entry, EntryKind, Member, Membership, Position, Proposal, Refusal,
-    ReplicaId, Role,
+    Change, ChangeError, Codec, Entry, EntryKind, Member, Membership, Proposal, Refusal, ReplicaId,
+    Role,
 };
 
 impl Membership {
@@ -198,8 +198,9 @@ impl Leader {
     pub(crate) fn change_membership(
         &mut self,
         common: &mut Common,
+        number: u64,
         changes: &[Change],
-    ) -> Result<Position, Refusal> {
+    ) -> Result<(), Refusal> {
         if !self.may_change_membership(common) {
             return Err(Refusal::Change(ChangeError::UnderWay));
         }
@@ -209,7 +210,8 @@ impl Leader {
             let check = self.check_new_voters(common, &next);
             check.map_err(Refusal::Change)?;
         }
-        Ok(self.append_membership(common, &next))
+        self.append_membership(common, number, &next);
+        Ok(())
     }
 
     /// Checks that the new voters can commit entries. Otherwise the group could never leave the joint membership.
@@ -246,11 +248,11 @@ impl Leader {
     }
 
     /// Appends a membership to the log. It is in force at once.
-    fn append_membership(&mut self, common: &mut Common, next: &Membership) -> Position {
+    fn append_membership(&mut self, common: &mut Common, number: u64, next: &Membership) {
         let (last, now) = (common.log.last().index, common.now.monotonic);
         let payload = next.to_bytes();
         let proposal = Proposal::new(EntryKind::Membership, crc32c(&payload), payload);
-        let position = self.append(common, proposal);
+        self.append(common, number, proposal);
         for member in &next.members {
             if member.id != common.config.id {
                 let progress = self.progress.entry(member.id);
@@ -261,7 +263,6 @@ impl Leader {
         // With fewer voters, more entries and reads may have a quorum.
         self.commit(common);
         self.confirm_reads(common);
-        position
     }
 
     /// Leaves a joint membership when it is committed. During a transfer nothing is appended: the new leader would lack it, and
@@ -273,7 +274,7 @@ impl Leader {
         let membership = common.log.membership();
         if membership.is_joint() {
             let next = membership.leave_joint();
-            self.append_membership(common, &next);
+            self.append_membership(common, 0, &next);
         }
     }
 
@@ -285,7 +286,7 @@ impl Leader {
         let promotions = self.promotions(common).into_iter().chain([Vec::new()]);
         let changes = promotions.map(|promotion| [&bindings[..], &promotion].concat());
         let mut changes = changes.filter(|changes| !changes.is_empty());
-        changes.any(|changes| self.change_membership(common, &changes).is_ok());
+        changes.any(|changes| self.change_membership(common, 0, &changes).is_ok());
     }
 
     fn bindings(&self, common: &Common) -> Vec<Change> {

@@ -64,9 +64,8 @@ pub enum Body {
     BeginLogAfter(Box<Base>),
     /// A follower forwards a proposal to the leader.
     Forward(Forward),
-    /// Answers the [`Forward`] with this sequence number: the position of the new entry, or why there will never be
-    /// one.
-    ForwardReply(u64, Result<Position, Refusal>),
+    /// The proposal with this number will never be appended. A [`Forward`] that is appended gets no reply.
+    ForwardRefused(u64, Refusal),
     /// A follower asks the leader for a read index (thesis, section 6.4). The number is unique to the follower.
     ReadIndex(u64),
     /// Answers [`Body::ReadIndex`].
@@ -253,8 +252,8 @@ pub enum SnapshotOutcome {
 /// A proposal that a follower forwards to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Forward {
-    /// The follower's number for the proposal. The leader accepts only rising numbers, so it appends none twice.
-    pub sequence: u64,
+    /// The number of the proposal. The leader takes only rising numbers, so it appends none twice.
+    pub number: u64,
     /// The proposal.
     pub proposal: Proposal,
 }
@@ -300,7 +299,7 @@ impl Message {
     pub const OVERHEAD_BYTES: usize = 256;
 
     /// The version of this layout. It is the first byte of every encoded message.
-    pub const VERSION: u8 = 2;
+    pub const VERSION: u8 = 3;
 }
 
 codec_struct! {
@@ -315,7 +314,7 @@ codec_struct! {
     AppendEntriesReply { stamp, promise, is_fit, outcome }
     InstallSnapshot { number, base, content, offset, data, done }
     InstallSnapshotReply { number, outcome }
-    Forward { sequence, proposal }
+    Forward { number, proposal }
 }
 
 codec_enum! {
@@ -326,7 +325,7 @@ codec_enum! {
     Body as "message kind" {
         RequestVote(request) = 1, RequestVoteReply(reply) = 2, AppendEntries(append) = 3, AppendEntriesReply(reply) = 4,
         InstallSnapshot(piece) = 5, InstallSnapshotReply(reply) = 6, Forward(forward) = 7,
-        ForwardReply(sequence, outcome) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
+        ForwardRefused(number, refusal) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
         TimeoutNow = 11, Removed(version) = 12, Heartbeat(heartbeat) = 13,
         BeginLogAfter(base) = 14, Replaced(version) = 15, LaterStart(boot) = 16, Ask(number, question) = 17,
         Answer(number, answer) = 18,

@@ -9,7 +9,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::message::{InstallSnapshot, InstallSnapshotReply};
-use crate::{Base, Conditions, Entry, HardState, Message, Position, Question, ReplicaId, Timing};
+use crate::{Base, Entry, HardState, Message, Position, Question, ReplicaId, Timing};
 
 /// All that must be done after some inputs. [`Raft::outputs`](crate::Raft::outputs) returns it.
 ///
@@ -21,6 +21,8 @@ pub struct Outputs {
     pub messages: Vec<Box<Message>>,
     /// Make this durable, in the order of the writes' numbers. Then report [`Input::Flushed`](crate::Input::Flushed).
     pub write: Option<Write>,
+    /// Send this reply to the leader once `write` is durable, and not before (rule 1). It may be lost like any message.
+    pub acknowledgement: Option<Box<Message>>,
     /// Replace the state of the state machine by the snapshot with this base, before anything in `apply`. Then report
     /// [`Input::Applied`](crate::Input::Applied). It is the snapshot of the last
     /// [`Input::SnapshotStored`](crate::Input::SnapshotStored).
@@ -28,14 +30,14 @@ pub struct Outputs {
     /// Apply these entries in order. Then report [`Input::Applied`](crate::Input::Applied). They are committed, and
     /// durable on this replica.
     pub apply: Apply,
-    /// The answers to proposals, by ticket: the position of the new entry, or why there is none. Also the refusals of questions.
-    pub proposed: Vec<(u64, Result<Position, Refusal>)>,
+    /// The proposals that will never be appended, by number.
+    pub refused: Vec<(u64, Refusal)>,
     /// The answers to reads, by ticket. A read may be served once the state machine has applied the index.
     pub reads: Vec<(u64, Result<u64, Refusal>)>,
     /// Questions to this leader's state machine, in rising order of the index that it must have applied. Answer each by
     /// [`Input::Answer`](crate::Input::Answer).
     pub questions: Vec<Question>,
-    /// The answers of the leader's state machine, by ticket.
+    /// The answers of the leader's state machine, by the number of the question.
     pub answers: Vec<(u64, Bytes)>,
     /// Read entries from storage for a replica that is far behind. Answer each with
     /// [`Input::Fetched`](crate::Input::Fetched).
@@ -114,14 +116,17 @@ pub enum Refusal {
     Transferring,
     /// Too many bytes are uncommitted, or too many reads wait. Nothing was proposed. Try again later.
     Busy,
-    /// The disk is full. Nothing was proposed.
+    /// The leader's disk is full, and no other voter can take over. Nothing was proposed.
     DiskFull,
-    /// One of the proposal's [`Conditions`] did not hold. These would have held. Nothing was proposed.
-    Condition(Conditions),
+    /// The membership has this version, and not the one that the proposal names. Nothing was proposed.
+    OtherVersion(u64),
     /// The membership can't be changed like that. Nothing was proposed.
     Change(ChangeError),
-    /// The leader was lost before it answered. The proposal may still be applied later, or never (rule 9).
-    Unknown,
+    /// The proposal was to follow one that is not in the log. This is the proposer's last one that is, or zero. Those between it and
+    /// this proposal will never be appended either.
+    Gap(u64),
+    /// Another replica or start has used this proposer in this term. Nothing was proposed. Try again with another proposer.
+    ProposerInUse,
     /// This replica is a witness and has no state machine. Nothing was proposed. Ask another replica.
     Witness,
 }

@@ -1,65 +1,118 @@
 //! How commands get into the log. A follower forwards them to the leader (thesis, section 6.2).
 //!
-//! Upholds rule 9: an unknown outcome is reported as unknown.
+//! Each proposal has a number, and its entry carries that number. So the proposer finds the outcome in the log, whatever becomes of
+//! the leader (rule 9). It relies on three rules that the leader keeps:
+//!
+//! 1. Only the leader of the term in which a proposal was made appends it. A [`Forward`] of an earlier term is dropped, like any
+//!    other message.
+//! 2. The leader takes only rising numbers from each proposer. So it appends no proposal twice, and none that it has refused.
+//! 3. The leader appends a proposal only after the one that it is to follow. So a lost message doesn't change the order.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::leader::Leader;
 use crate::message::{Body, Forward};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{
-    Change, ChangeError, Codec, Conditions, Entry, EntryKind, Position, Proposal, Refusal,
-    ReplicaId, codec_struct,
-};
+use crate::{Change, ChangeError, Codec, EntryKind, Proposal, Refusal, ReplicaId, codec_struct};
 
-/// The proposals and questions that were forwarded to the leader and have no reply yet.
-#[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Forwards {
-    /// By sequence number, and so in the order in which they were sent.
-    open: BTreeMap<u64, Forwarded>,
-    /// The bytes of all.
-    bytes: usize,
+/// Returns the proposer in the number of a proposal: its upper half. Each start of a replica draws its proposers at random, and
+/// counts in the lower half.
+pub fn proposer_of(number: u64) -> u32 {
+    (number >> 32) as u32
 }
 
+/// A leader's knowledge of one proposer, in its own term.
 #[derive(Clone, Debug, Hash)]
-struct Forwarded {
-    ticket: u64,
-    bytes: usize,
-    sent: u64,
+pub(crate) struct Proposer {
+    /// The replica that has used it first, with its data directory and its start.
+    owner: (ReplicaId, Option<(u64, u64)>),
+    /// The greatest number that was appended or refused.
+    seen: u64,
+    /// The greatest number that was appended.
+    appended: u64,
 }
 
 codec_struct! {
-    Forwards { open, bytes }
-    Forwarded { ticket, bytes, sent }
+    Proposer { owner, seen, appended }
 }
 
 impl Raft {
     /// Appends a proposal to the log if this replica leads, or forwards it to the leader.
-    pub(crate) fn propose(&mut self, ticket: u64, proposal: Proposal) {
+    pub(crate) fn propose(&mut self, number: u64, proposal: Proposal) {
         let common = &mut self.common;
         let outcome = if common.config.witness && proposal.kind != EntryKind::Membership {
             Err(Refusal::Witness)
         } else if let ServerState::Leader(leader) = &mut self.state {
-            leader.propose(common, proposal)
+            leader.take_proposal(common, common.config.id, number, proposal)
         } else if let Some(leader) = common.leader {
-            if let Some(sequence) = common.open_forward(ticket, proposal.payload.len()) {
-                // The reply brings the outcome.
-                let forward = Forward { sequence, proposal };
-                return common.send(leader, Body::Forward(forward));
-            }
-            Err(Refusal::Busy)
+            return common.send(leader, Body::Forward(Forward { number, proposal }));
         } else {
             Err(Refusal::NoLeader)
         };
-        common.out.proposed.push((ticket, outcome));
+        if let Err(refusal) = outcome {
+            common.out.refused.push((number, refusal));
+        }
     }
 }
 
 impl Leader {
+    /// Appends a forwarded proposal. Only a refusal gets a reply: the follower finds the entry in its own log.
+    pub(crate) fn handle_forward(
+        &mut self,
+        common: &mut Common,
+        from: ReplicaId,
+        forward: Forward,
+    ) {
+        if !self.progress.contains_key(&from) {
+            return;
+        }
+        let Forward { number, proposal } = forward;
+        if let Err(refusal) = self.take_proposal(common, from, number, proposal) {
+            common.send(from, Body::ForwardRefused(number, refusal));
+        } else if let Some(progress) = self.progress.get_mut(&from) {
+            progress.awaited_commit = common.log.last().index;
+        }
+    }
+
+    /// Appends a proposal if it is its turn. A proposal that comes late or for the second time is dropped.
+    fn take_proposal(
+        &mut self,
+        common: &mut Common,
+        from: ReplicaId,
+        number: u64,
+        proposal: Proposal,
+    ) -> Result<(), Refusal> {
+        let owner = (from, common.start_of(from));
+        let proposer = self.proposers.entry(proposer_of(number));
+        let proposer = proposer.or_insert(Proposer {
+            owner,
+            seen: 0,
+            appended: 0,
+        });
+        if proposer.owner != owner {
+            return Err(Refusal::ProposerInUse);
+        }
+        if number <= proposer.seen {
+            return Ok(());
+        }
+        proposer.seen = number;
+        if proposer.appended < proposal.after {
+            return Err(Refusal::Gap(proposer.appended));
+        }
+        self.append_proposal(common, number, proposal)?;
+        let proposer = self.proposers.entry(proposer_of(number));
+        proposer.and_modify(|proposer| proposer.appended = number);
+        Ok(())
+    }
+
     /// Appends a proposal to the log, or returns why it can't.
-    fn propose(&mut self, common: &mut Common, proposal: Proposal) -> Result<Position, Refusal> {
-        if !common.accepting {
+    fn append_proposal(
+        &mut self,
+        common: &mut Common,
+        number: u64,
+        proposal: Proposal,
+    ) -> Result<(), Refusal> {
+        if !common.accepting && !self.has_fit_voter(common) {
             return Err(Refusal::DiskFull);
         }
         if self.transfer.is_some() || !common.is_fit() {
@@ -68,116 +121,16 @@ impl Leader {
         if self.uncommitted_bytes >= common.config.uncommitted_bytes_max {
             return Err(Refusal::Busy);
         }
-        proposal.conditions.check(common)?;
+        let version = common.log.membership().version;
+        if proposal.members_version.is_some_and(|it| it != version) {
+            return Err(Refusal::OtherVersion(version));
+        }
         if proposal.kind != EntryKind::Membership {
-            return Ok(self.append(common, proposal));
+            self.append(common, number, proposal);
+            return Ok(());
         }
         let changes = Vec::<Change>::from_bytes(proposal.payload);
         let changes = changes.or(Err(Refusal::Change(ChangeError::Unreadable)))?;
-        self.change_membership(common, &changes)
-    }
-
-    /// Appends a forwarded proposal, and replies with its position.
-    ///
-    /// Rule 9: only rising sequence numbers are accepted, so a repeated message never appends the proposal twice. That holds
-    /// for each start, also if the member was removed and has come back.
-    pub(crate) fn handle_forward(
-        &mut self,
-        common: &mut Common,
-        from: ReplicaId,
-        forward: Forward,
-    ) {
-        let Forward { sequence, proposal } = forward;
-        if !self.progress.contains_key(&from) {
-            return;
-        }
-        let origin = (from, common.start_of(from));
-        let newest = self.forwarded.entry(origin).or_default();
-        if sequence <= *newest {
-            return;
-        }
-        *newest = sequence;
-        let outcome = self.propose(common, proposal);
-        if let (Ok(position), Some(progress)) = (&outcome, self.progress.get_mut(&from)) {
-            progress.awaited_commit = position.index;
-        }
-        common.send(from, Body::ForwardReply(sequence, outcome));
-    }
-}
-
-impl Conditions {
-    fn check(&self, common: &Common) -> Result<(), Refusal> {
-        let (term, version) = (common.term, common.log.membership().version);
-        let index = common.log.last().index + 1;
-        let hold = self.leader_term.is_none_or(|wanted| wanted == term)
-            && self.members_version.is_none_or(|wanted| wanted == version)
-            && self.index_max.is_none_or(|max| index <= max);
-        if hold {
-            return Ok(());
-        }
-        Err(Refusal::Condition(Conditions {
-            leader_term: Some(term),
-            members_version: Some(version),
-            index_max: Some(index),
-        }))
-    }
-}
-
-impl Common {
-    /// Returns the number for something that is forwarded to the leader, unless too many bytes are under way.
-    pub(crate) fn open_forward(&mut self, ticket: u64, payload_bytes: usize) -> Option<u64> {
-        self.abandon_lost_forwards();
-        if self.forwards.bytes >= self.config.uncommitted_bytes_max {
-            return None;
-        }
-        let sequence = self.outbox.next_number();
-        let bytes = payload_bytes + Entry::OVERHEAD_BYTES;
-        self.forwards.bytes += bytes;
-        let sent = self.now.monotonic;
-        let forwarded = Forwarded {
-            ticket,
-            bytes,
-            sent,
-        };
-        self.forwards.open.insert(sequence, forwarded);
-        Some(sequence)
-    }
-
-    /// Returns the ticket of something that was forwarded and has its reply now.
-    pub(crate) fn close_forward(&mut self, sequence: u64) -> Option<u64> {
-        let forwarded = self.forwards.open.remove(&sequence)?;
-        self.forwards.bytes -= forwarded.bytes;
-        Some(forwarded.ticket)
-    }
-
-    pub(crate) fn handle_forward_reply(
-        &mut self,
-        sequence: u64,
-        outcome: Result<Position, Refusal>,
-    ) {
-        if let Some(ticket) = self.close_forward(sequence) {
-            self.out.proposed.push((ticket, outcome));
-        }
-    }
-
-    /// The leader is lost. The outcome of all forwarded proposals without a reply is unknown.
-    pub(crate) fn abandon_forwards(&mut self) {
-        self.abandon_forwards_sent_by(u64::MAX);
-    }
-
-    /// A leader replies at once. If there is no reply for ten election timeouts, the proposal or its reply is lost, and
-    /// must not count against the limit any longer.
-    fn abandon_lost_forwards(&mut self) {
-        let reply_max = 10 * self.config.timing.election_nanos();
-        if let Some(time) = self.now.monotonic.checked_sub(reply_max) {
-            self.abandon_forwards_sent_by(time);
-        }
-    }
-
-    fn abandon_forwards_sent_by(&mut self, time: u64) {
-        let is_due = |(_, forwarded): &(&u64, &Forwarded)| forwarded.sent <= time;
-        while let Some((&sequence, _)) = self.forwards.open.first_key_value().filter(is_due) {
-            self.handle_forward_reply(sequence, Err(Refusal::Unknown));
-        }
+        self.change_membership(common, number, &changes)
     }
 }

@@ -5,10 +5,10 @@
 
 use bytes::Bytes;
 
+use crate::ReplicaId;
 use crate::message::Body;
 use crate::raft::{Common, Raft, ServerState};
 use crate::reads::Reader;
-use crate::{Refusal, ReplicaId};
 
 /// A question that this leader must answer. A quorum has confirmed that it leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -28,25 +28,6 @@ pub struct Question {
 }
 
 impl Raft {
-    /// Asks the leader, which may be this replica.
-    pub(crate) fn ask(&mut self, ticket: u64, question: Bytes) {
-        let common = &mut self.common;
-        let refusal = if common.config.witness {
-            Refusal::Witness
-        } else if let Some(leader) = common.leader {
-            match common.open_forward(ticket, question.len()) {
-                Some(number) if matches!(self.state, ServerState::Leader(_)) => {
-                    return common.take_question(leader, number, question);
-                }
-                Some(number) => return common.send(leader, Body::Ask(number, question)),
-                None => Refusal::Busy,
-            }
-        } else {
-            Refusal::NoLeader
-        };
-        common.out.proposed.push((ticket, Err(refusal)));
-    }
-
     /// Takes in what the state machine says to a question. The answer leaves only if this replica still leads in the same term:
     /// only then its own round of heartbeats has confirmed the question.
     pub(crate) fn answer(&mut self, question: &Question, answer: Bytes) {
@@ -55,7 +36,7 @@ impl Raft {
             return;
         }
         match question.from == self.common.config.id {
-            true => self.common.handle_answer(question.number, answer),
+            true => self.common.out.answers.push((question.number, answer)),
             false => {
                 let answer = Body::Answer(question.number, answer);
                 self.common.send(question.from, answer);
@@ -65,23 +46,26 @@ impl Raft {
 }
 
 impl Common {
-    /// On a leader: lets a question wait for the next round of heartbeats.
-    pub(crate) fn take_question(&mut self, from: ReplicaId, number: u64, question: Bytes) {
-        if self.config.witness {
-            // The next leader has a state machine.
-            let refusal = Body::ForwardReply(number, Err(Refusal::Transferring));
-            return self.send(from, refusal);
+    /// Asks the leader, which may be this replica.
+    pub(crate) fn ask(&mut self, number: u64, question: Bytes) {
+        match self.leader {
+            Some(leader) if leader == self.config.id => {
+                self.take_question(leader, number, question)
+            }
+            Some(leader) => self.send(leader, Body::Ask(number, question)),
+            None => {}
         }
-        self.reads.add(Reader::Question {
-            from,
-            number,
-            question,
-        });
     }
 
-    pub(crate) fn handle_answer(&mut self, number: u64, answer: Bytes) {
-        if let Some(ticket) = self.close_forward(number) {
-            self.out.answers.push((ticket, answer));
+    /// On a leader: lets a question wait for the next round of heartbeats. A witness has no state machine, and leaves the question
+    /// to its successor.
+    pub(crate) fn take_question(&mut self, from: ReplicaId, number: u64, question: Bytes) {
+        if !self.config.witness {
+            self.reads.add(Reader::Question {
+                from,
+                number,
+                question,
+            });
         }
     }
 }

@@ -12,7 +12,6 @@ use crate::leader::Leader;
 use crate::log::Log;
 use crate::message::Body;
 use crate::outbox::Outbox;
-use crate::proposals::Forwards;
 use crate::random::Random;
 use crate::reads::Reads;
 use crate::standing::{Peer, Standing};
@@ -96,7 +95,6 @@ pub(crate) struct Common {
     pub(crate) leaderless_terms: u32,
     pub(crate) follower: FollowerState,
     pub(crate) reads: Reads,
-    pub(crate) forwards: Forwards,
     /// On a follower: when the last message from the leader arrived. On a leader: when the newest requests were sent
     /// that a quorum has answered.
     pub(crate) last_contact: u64,
@@ -123,7 +121,7 @@ pub(crate) struct Common {
 
 codec_struct! {
     Common {
-        config, now, random, peers, outbox, term, vote, committed, log, standing, lost_up_to, leader, leaderless_terms, follower, reads, forwards,
+        config, now, random, peers, outbox, term, vote, committed, log, standing, lost_up_to, leader, leaderless_terms, follower, reads,
         last_contact, promised_until, election_at, heartbeat_at, own_timing, group_timing, no_step_down_before, disk, accepting,
         applying, out, reported
      }
@@ -157,7 +155,6 @@ impl Raft {
             leaderless_terms: 0,
             follower: FollowerState::default(),
             reads: Reads::default(),
-            forwards: Forwards::default(),
             last_contact: now.monotonic,
             promised_until: now.monotonic + longest_promise,
             election_at: u64::MAX,
@@ -198,9 +195,9 @@ impl Raft {
         match input {
             Input::Wake => self.wake(),
             Input::Message(message) => self.handle_message(message),
-            Input::Propose { ticket, proposal } => self.propose(ticket, proposal),
+            Input::Propose { number, proposal } => self.propose(number, proposal),
             Input::Read(ticket) => common.read(ticket),
-            Input::Ask(ticket, question) => self.ask(ticket, question),
+            Input::Ask(number, question) => common.ask(number, question),
             Input::Answer(question, answer) => self.answer(&question, answer),
             Input::Flushed(write) => self.flushed(write),
             Input::Applied(index) => common.applied(index),
@@ -236,6 +233,7 @@ impl Raft {
         } else {
             common.request_read_index();
             common.acknowledge();
+            common.prepare_acknowledgement();
             common.update_was_member();
             common.update_replaced();
         }
@@ -375,9 +373,9 @@ impl Raft {
             Body::RequestVoteReply(reply) => self.handle_request_vote_reply(from, reply),
             Body::InstallSnapshot(piece) => self.handle_install_snapshot(from, piece),
             Body::BeginLogAfter(base) => self.handle_begin_log_after(from, *base),
-            Body::ForwardReply(sequence, outcome) => common.handle_forward_reply(sequence, outcome),
+            Body::ForwardRefused(number, refusal) => common.out.refused.push((number, refusal)),
             Body::ReadIndexReply { number, index } => common.handle_read_index_reply(number, index),
-            Body::Answer(number, answer) => common.handle_answer(number, answer),
+            Body::Answer(number, answer) => common.out.answers.push((number, answer)),
             Body::TimeoutNow => self.handle_timeout_now(from),
             // Only leaders handle these.
             Body::AppendEntriesReply(_) | Body::InstallSnapshotReply(_) => {}

@@ -17,7 +17,7 @@ impl Leader {
         for (&peer, progress) in &mut self.progress {
             progress.replicate(common, peer);
             // A follower learns the committed index with the next entries. It learns it at once if its own proposal is
-            // committed.
+            // committed, or the first entry of this term.
             if progress.sent_committed < progress.awaited_commit.min(common.committed) {
                 progress.send_append_entries(common, peer, Arc::default());
             }

@@ -61,6 +61,13 @@ impl Leader {
         }
     }
 
+    /// Whether a voter that is fit to lead is in contact.
+    pub(crate) fn has_fit_voter(&self, common: &Common) -> bool {
+        let members = common.log.membership();
+        let mut peers = self.progress.iter();
+        peers.any(|(id, peer)| members.may_lead(*id) && peer.is_fit && peer.is_in_contact(common))
+    }
+
     /// Sends TimeoutNow once the new leader has the whole log.
     pub(crate) fn send_timeout_now(&mut self, common: &mut Common) {
         let Some(transfer) = &mut self.transfer else {

@@ -79,7 +79,8 @@ impl fmt::Debug for Position {
 /// The kind of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
-    /// An empty entry. A leader begins its term with one, so that earlier entries can commit (Raft, section 8).
+    /// An empty entry. A leader begins its term with one, so that earlier entries can commit (Raft, section 8). A follower
+    /// proposes one to find out whether its last proposal was lost.
     Noop,
     /// The payload is a command for the state machine.
     Command,
@@ -103,6 +104,8 @@ pub enum EntryKind {
 pub struct Entry {
     /// The entry's index and term.
     pub position: Position,
+    /// The number of the [`Proposal`](crate::Proposal) that became this entry. Zero if the leader made it by itself.
+    pub proposal: u64,
     /// The kind of the payload.
     pub kind: EntryKind,
     /// The leader's time when it appended the entry, in nanoseconds since 1970. It never goes back along the

@@ -9,8 +9,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Base, Change, ChangeError, Codec, Conditions, DecodeError, Entry, EntryKind, HardState,
-    Identity, Member, Membership, Message, Position, Proposal, Refusal, ReplicaId, Role, Timing,
+    Base, Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Member,
+    Membership, Message, Position, Proposal, Refusal, ReplicaId, Role, Timing,
 };
 
 /// A generator of random values of all types.
@@ -70,6 +70,7 @@ impl Any {
     fn entry(&mut self) -> Entry {
         Entry {
             position: self.position(),
+            proposal: self.number(),
             kind: self.kind(),
             time: self.number(),
             checksum: self.number() as u32,
@@ -94,15 +95,8 @@ impl Any {
             kind: self.kind(),
             checksum: self.number() as u32,
             payload: self.payload(),
-            conditions: self.conditions(),
-        }
-    }
-
-    fn conditions(&mut self) -> Conditions {
-        Conditions {
-            leader_term: self.maybe(Self::number),
+            after: self.number(),
             members_version: self.maybe(Self::number),
-            index_max: self.maybe(Self::number),
         }
     }
 
@@ -143,14 +137,15 @@ impl Any {
             9 => ChangeError::NobodyToLead,
             _ => ChangeError::Unreadable,
         };
-        match self.below(8) {
+        match self.below(9) {
             0 => Refusal::NoLeader,
             1 => Refusal::Transferring,
             2 => Refusal::Busy,
             3 => Refusal::DiskFull,
-            4 => Refusal::Condition(self.conditions()),
-            5 => Refusal::Unknown,
+            4 => Refusal::OtherVersion(self.number()),
+            5 => Refusal::Gap(self.number()),
             6 => Refusal::Witness,
+            7 => Refusal::ProposerInUse,
             _ => Refusal::Change(error),
         }
     }
@@ -235,16 +230,10 @@ impl Any {
                 },
             }),
             6 => Body::Forward(Forward {
-                sequence: self.number(),
+                number: self.number(),
                 proposal: self.proposal(),
             }),
-            7 => Body::ForwardReply(
-                self.number(),
-                match self.truth() {
-                    true => Ok(self.position()),
-                    false => Err(self.refusal()),
-                },
-            ),
+            7 => Body::ForwardRefused(self.number(), self.refusal()),
             8 => Body::ReadIndex(self.number()),
             9 => Body::ReadIndexReply {
                 number: self.number(),
@@ -388,6 +377,7 @@ fn p48_noise_never_panics() {
 fn golden_entry() -> Entry {
     Entry {
         position: Position::new(5, 2),
+        proposal: 0x1111_1111_0000_0007,
         kind: EntryKind::Command,
         time: 0x0102_0304_0506_0708,
         checksum: 0xaabb_ccdd,
@@ -410,7 +400,8 @@ fn the_bytes_of_an_entry_are_these() {
         "00",               // flags
         "0807060504030201", // time
         "ddccbbaa",         // checksum
-        "00000000",         // extensions
+        "08000000",         // extensions
+        "0700000011111111", // proposal
         "03000000",         // payload
         "783d31",
     );
@@ -446,7 +437,7 @@ fn the_bytes_of_a_message_are_these() {
         bytes.collect()
     };
     let expected = [
-        "02".to_owned(),                     // version
+        "03".to_owned(),                     // version
         numbers(&[9, 2, 3, 0xf0]),           // cluster, from, to, from_incarnation
         "01".to_owned() + &numbers(&[0xf1]), // to_incarnation
         numbers(&[4, 7]),                    // boot, term
@@ -484,9 +475,10 @@ fn p58_errors_name_the_unknown_value() {
 fn extensions_of_a_later_version_are_skipped() {
     let bytes = golden_entry().to_bytes();
     let mut extended = BytesMut::from(&bytes[..30]);
-    extended.put_u32_le(2);
+    extended.put_u32_le(8 + 2);
+    extended.put_slice(&bytes[34..42]);
     extended.put_slice(b"??");
-    extended.put_slice(&bytes[34..]);
+    extended.put_slice(&bytes[42..]);
     assert_eq!(Entry::from_bytes(extended.freeze()), Ok(golden_entry()));
 }
 

@@ -67,6 +67,7 @@ impl One {
         loop {
             let out = self.raft.outputs(now);
             self.sent.extend(out.messages.into_iter().map(|it| *it));
+            self.sent.extend(out.acknowledgement.map(|it| *it));
             let mut inputs = Vec::new();
             inputs.extend(out.write.map(|write| Input::Flushed(write.number)));
             inputs.extend(out.apply.last().map(Input::Applied));
@@ -129,6 +130,7 @@ impl One {
 fn entry(index: u64, term: u64) -> Entry {
     Entry {
         position: Position::new(index, term),
+        proposal: 0,
         kind: EntryKind::Command,
         time: 0,
         checksum: 0,
@@ -217,7 +219,7 @@ fn entries_that_contradict_committed_ones_are_not_verified() {
 fn an_acknowledgement_beyond_the_log_does_not_count() {
     let mut one = One::leading();
     one.step(Input::Propose {
-        ticket: 1,
+        number: 1,
         proposal: Proposal::command(0, Bytes::from_static(b"x")),
     });
     let (term, last) = (one.raft.term(), one.raft.last().index);
@@ -334,7 +336,7 @@ impl Any {
             Some(Body::RequestVote(vote)) => vote.number,
             Some(Body::AppendEntries(append)) => append.stamp.number,
             Some(Body::InstallSnapshot(piece)) => piece.number,
-            Some(Body::Forward(forward)) => forward.sequence,
+            Some(Body::Forward(forward)) => forward.number,
             Some(Body::ReadIndex(number) | Body::Ask(number, _)) => *number,
             _ => self.number(1),
         };
@@ -397,16 +399,10 @@ impl Any {
                 },
             }),
             8 => Body::Forward(Forward {
-                sequence: number,
+                number,
                 proposal: Proposal::command(0, Bytes::from_static(b"x")),
             }),
-            9 => Body::ForwardReply(
-                number,
-                match self.below(2) {
-                    0 => Ok(self.position(raft)),
-                    _ => Err(Refusal::Busy),
-                },
-            ),
+            9 => Body::ForwardRefused(number, Refusal::Busy),
             _ => match self.below(9) {
                 0 => Body::ReadIndex(number),
                 4 => Body::Ask(number, Bytes::from_static(b"?")),
@@ -460,7 +456,7 @@ fn no_message_causes_a_panic() {
             match any.below(8) {
                 0 => one.step(Input::Wake),
                 1 => one.step(Input::Propose {
-                    ticket,
+                    number: ticket,
                     proposal: Proposal::command(0, Bytes::from_static(b"x")),
                 }),
                 2 => one.step(Input::Read(ticket)),

@@ -42,6 +42,7 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
         }
         tail.push(Entry {
             position,
+            proposal: 0,
             kind: EntryKind::Command,
             time: 0,
             checksum: 0,
@@ -78,11 +79,16 @@ fn drain(raft: &mut Raft, now: Now) -> Vec<Message> {
         let Outputs {
             messages: sent,
             write,
+            acknowledgement,
             apply,
             ..
         } = raft.outputs(now);
         let is_more = write.is_some() || apply != Apply::Nothing;
-        messages.extend(sent.into_iter().map(|message| *message));
+        messages.extend(
+            sent.into_iter()
+                .chain(acknowledgement)
+                .map(|message| *message),
+        );
         if let Some(write) = write {
             let write = write.number;
             raft.step(now, Input::Flushed(write));
@@ -302,8 +308,8 @@ fn busy_leader(shift: u64) -> Raft {
     // The first heartbeat is due at once.
     raft.step(now, Input::Wake);
     let payload = Bytes::from_static(b"x");
-    let (ticket, proposal) = (1, Proposal::command(7, payload));
-    raft.step(now, Input::Propose { ticket, proposal });
+    let (number, proposal) = (1, Proposal::command(7, payload));
+    raft.step(now, Input::Propose { number, proposal });
     raft.step(now, Input::TransferLeadership(None));
     raft.step(now, Input::Read(2));
     raft.outputs(now);
@@ -384,9 +390,9 @@ fn only_a_few_batches_wait_to_be_applied() {
     let now = at(raft.deadline());
     let mut waiting = elect(&mut raft, now);
     let mut ends = Vec::new();
-    for ticket in 0..50 {
+    for number in 1..=50 {
         let proposal = Proposal::command(0, Bytes::new());
-        raft.step(now, Input::Propose { ticket, proposal });
+        raft.step(now, Input::Propose { number, proposal });
         // Replica 2 and the disk are fast. Only the state machine is slow.
         loop {
             for message in std::mem::take(&mut waiting) {
@@ -508,15 +514,15 @@ fn p57_a_wall_clock_that_jumps_changes_only_the_times_of_entries() {
         elect(&mut raft, at(monotonic));
         let mut times = Vec::new();
         let mut decisions = Vec::new();
-        for (wall, ticket) in walls.into_iter().zip(0..) {
+        for (wall, number) in walls.into_iter().zip(1..) {
             let now = Now { monotonic, wall };
             raft.step(now, Input::Wake);
             let proposal = Proposal::command(0, Bytes::new());
-            raft.step(now, Input::Propose { ticket, proposal });
+            raft.step(now, Input::Propose { number, proposal });
             let out = raft.outputs(now);
             let write = out.write.expect("an entry to remember");
             times.extend(write.entries.iter().map(|entry| entry.time));
-            decisions.push((out.messages.len(), out.events, out.proposed));
+            decisions.push((out.messages.len(), out.events, out.refused));
             decisions.push((raft.deadline() as usize, Vec::new(), Vec::new()));
         }
         (times, decisions)

@@ -113,7 +113,7 @@ fn a_leader_does_not_wait_for_entries_that_its_follower_already_has() {
     raft.step(
         now,
         Input::Propose {
-            ticket: 1,
+            number: 1,
             proposal,
         },
     );

@@ -53,6 +53,7 @@ fn replica(witness: bool) -> Raft {
 fn entry(index: u64, term: u64) -> Entry {
     Entry {
         position: Position::new(index, term),
+        proposal: 0,
         kind: EntryKind::Command,
         time: 0,
         checksum: 0,
@@ -66,6 +67,7 @@ fn said(raft: &mut Raft) -> Vec<Body> {
     loop {
         let outputs = raft.outputs(NOW);
         said.extend(outputs.messages.into_iter().map(|it| it.body));
+        said.extend(outputs.acknowledgement.map(|it| it.body));
         match outputs.write.map(|write| write.number) {
             Some(write) => raft.step(NOW, Input::Flushed(write)),
             None => return said,

@@ -239,19 +239,12 @@ impl<M: StateMachine> Builder<M> {
 
     /// How long a proposal, a session's registration or a read may take; default: 5 s. `Duration::MAX` for as long as it needs.
     /// Only [`read_stale`](Replica::read_stale) has no limit.
-    /// A proposal that was given to a leader by then ends as [`Unknown`](crate::error::ProposeError::Unknown): it may yet be applied.
+    /// A proposal that a leader may have by then ends as [`Unknown`](crate::error::ProposeError::Unknown): it may yet be applied.
     ///
     /// [`ProposeOptions::within`](crate::ProposeOptions::within) gives one proposal another time, and
     /// [`MemberChange::within`](crate::MemberChange::within) a change of members.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.engine.timeout = timeout;
-        self
-    }
-
-    /// How many proposals may wait for a leader, and how many bytes of them; default: 65,536 and 64 MiB.
-    pub fn parked_max(mut self, count: usize, bytes: usize) -> Self {
-        self.engine.parked_count_max = count;
-        self.engine.parked_bytes_max = bytes;
         self
     }
 
@@ -265,10 +258,7 @@ impl<M: StateMachine> Builder<M> {
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let builder = builder();
-    /// let replica = builder
-    ///     .snapshot_bytes(1 << 20..=256 << 20)
-    ///     .held_log_max(256 << 20) // while a follower catches up
-    ///     .start(Counter::default())?;
+    /// let replica = builder.snapshot_bytes(1 << 20..=256 << 20).start(Counter::default())?;
     /// # assert_eq!(replica.propose("+").wait()?, 1);
     /// # Ok(())
     /// # }
@@ -288,11 +278,8 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
-    /// How much log is kept for a follower that is catching up: as many bytes as it has got of its snapshot, and so many more;
-    /// default: 1 GiB. If it falls further behind, it needs another snapshot.
-    ///
-    /// The log never takes more than half of the free disk for this, and nothing for a follower that has made no progress for a
-    /// minute.
+    /// Keeps less log than the usual 1 GiB for a follower that is catching up. Tests make a follower need a snapshot by this.
+    #[doc(hidden)]
     pub fn held_log_max(mut self, bytes: u64) -> Self {
         self.engine.held_bytes_max = bytes;
         self
@@ -424,6 +411,7 @@ impl<M: StateMachine> Builder<M> {
     /// ```
     pub fn uncommitted_max(mut self, bytes: usize) -> Self {
         self.uncommitted_bytes_max = Some(bytes);
+        self.engine.proposals_bytes_max = bytes;
         self
     }
 
@@ -470,6 +458,7 @@ impl<M: StateMachine> Builder<M> {
             cluster = cable.to(cluster);
         }
         let config = self.config(&identity, cluster.max_message_bytes());
+        self.engine.random = crate::identity::random() as u32;
         let begun = opening.begin(config, self.engine, self.applier, clock::now())?;
         let command_bytes_max = cluster.max_message_bytes()
             - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);

@@ -5,12 +5,12 @@ use std::io;
 use std::sync::Arc;
 
 pub use little_raft_core::{ChangeError, ConfigError, DecodeError};
-use little_raft_core::{Position, Refusal, ReplicaId};
+use little_raft_core::{Position, ReplicaId};
 use thiserror::Error;
 
 #[cfg(feature = "net")]
 pub use self::client::ClientError;
-pub use self::propose::{FailedCondition, ProposeError};
+pub use self::propose::{ProposeError, UnknownCause};
 use crate::pending::Abandoned;
 use crate::skip::EntryId;
 
@@ -52,14 +52,11 @@ pub enum ReadError {
     Refused(Refused),
     /// The index was not applied here in time: this replica lags, or no such index exists yet.
     #[error(
-        "index {index} was not applied here in time, only all up to {applied}; this replica lags, or the index is not one \
-         of this group's"
+        "index {index} was not applied here in time; this replica lags, or the index is not one of this group's"
     )]
     NotReached {
         /// The index.
         index: u64,
-        /// How far this replica was.
-        applied: u64,
     },
     /// The state machine was busy all the time.
     #[error(
@@ -92,23 +89,11 @@ impl ReadError {
     pub(crate) fn no_leader(refused: Option<&Refused>) -> Self {
         refused.cloned().map_or(Self::NoLeader, Self::Refused)
     }
-
-    /// The error for a question that the algorithm refused, while at most `bytes_max` bytes may be under way.
-    pub(crate) fn refused(refusal: &Refusal, bytes_max: usize) -> Self {
-        match refusal {
-            Refusal::Busy => Self::Busy(Bound::Bytes(bytes_max)),
-            _ => Self::NoLeader,
-        }
-    }
 }
 
 impl Abandoned for ReadError {
     fn abandoned() -> Self {
         Self::Stopped
-    }
-
-    fn timed_out() -> Self {
-        Self::MachineBusy
     }
 }
 

@@ -66,7 +66,6 @@ pub mod error;
 pub mod event;
 mod identity;
 pub mod members;
-mod own_session;
 mod pending;
 mod proposal;
 mod read;
@@ -83,7 +82,6 @@ pub mod storage;
 pub mod testing;
 #[cfg(feature = "serde")]
 pub mod typed;
-mod until_known;
 mod witness;
 
 pub use bytes::Bytes;

@@ -6,7 +6,7 @@ use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
@@ -119,14 +119,6 @@ impl<T, E> Receipt<T, E> {
 pub trait Abandoned {
     /// The error for an operation that nobody will answer.
     fn abandoned() -> Self;
-
-    /// The error for an operation whose time is over before its answer is there.
-    fn timed_out() -> Self
-    where
-        Self: Sized,
-    {
-        Self::abandoned()
-    }
 }
 
 /// The other end of a [`Pending`]: its owner must answer.
@@ -146,8 +138,12 @@ impl<T, E: Abandoned> Answer<T, E> {
 
     /// Whether anybody could still look at it.
     pub(crate) fn is_awaited(&self) -> bool {
+        Arc::strong_count(self.slot()) > 1
+    }
+
+    fn slot(&self) -> &Arc<Slot<Result<T, E>>> {
         let slot = self.slot.as_ref();
-        slot.is_some_and(|slot| Arc::strong_count(slot) > 1)
+        slot.expect("an answer holds its slot until it is sent")
     }
 
     /// Ends the operation and wakes its user. Call it with no lock held.
@@ -158,73 +154,53 @@ impl<T, E: Abandoned> Answer<T, E> {
     }
 }
 
-impl<T: Send + 'static, E: Abandoned + Send + 'static> Answer<T, E> {
-    /// Lets somebody end the wait before the answer is there.
-    pub(crate) fn limit(&self) -> Arc<dyn Limit> {
-        let slot = self.slot.clone();
-        slot.expect("an answer holds its slot until it is sent")
-    }
+/// An [`Answer`] as the engine sees it, whatever the type of its result.
+pub trait Wait<E> {
+    /// Returns the handle by which the deadline ends the wait.
+    fn limit(&self) -> Arc<dyn Limit>;
+    /// Sets the error with which the deadline ends the wait. At first that is [`Abandoned::abandoned`].
+    fn at_deadline(&self, error: E);
+    /// Whether the deadline has ended the wait.
+    fn is_over(&self) -> bool;
 }
 
-/// The end of a wait for nothing but the time.
-#[derive(Debug)]
-pub enum Paused {
-    Elapsed,
-    /// The replica has stopped meanwhile.
-    Stopped,
-}
-
-impl Abandoned for Paused {
-    fn abandoned() -> Self {
-        Self::Stopped
+impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Answer<T, E> {
+    fn limit(&self) -> Arc<dyn Limit> {
+        self.slot().clone()
     }
 
-    fn timed_out() -> Self {
-        Self::Elapsed
-    }
-}
-
-/// Runs a task on the threads that end what it waits for. It must not block them.
-pub(crate) fn run(task: impl Future<Output = ()> + Send + 'static) {
-    struct Task(Mutex<Option<Pin<Box<dyn Future<Output = ()> + Send>>>>);
-
-    impl Wake for Task {
-        fn wake(self: Arc<Self>) {
-            let waker = Waker::from(self.clone());
-            let mut task = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            let is_over = task.as_mut().is_some_and(|task| {
-                let polled = task.as_mut().poll(&mut Context::from_waker(&waker));
-                polled.is_ready()
-            });
-            if is_over {
-                *task = None;
-            }
+    fn at_deadline(&self, error: E) {
+        if let Stage::Open(_, at_deadline) = &mut *self.slot().lock() {
+            *at_deadline = Some(Err(error));
         }
     }
 
-    Arc::new(Task(Mutex::new(Some(Box::pin(task))))).wake();
+    fn is_over(&self) -> bool {
+        self.slot().is_over()
+    }
 }
 
-/// A wait that can be ended early, as [`Abandoned::timed_out`]; the answer is not looked at then.
+/// A wait that can be ended before its answer is there. The answer is dropped then.
 pub trait Limit: Send + Sync {
-    /// Ends it, unless it has ended. Call it with no lock held.
-    fn expire(&self);
+    /// Ends the wait, unless it has ended. Returns its user, who must be woken.
+    fn expire(&self) -> Option<Listener>;
     /// Whether it has ended.
     fn is_over(&self) -> bool;
 }
 
 impl<T: Send, E: Abandoned + Send> Limit for Slot<Result<T, E>> {
-    fn expire(&self) {
+    fn expire(&self) -> Option<Listener> {
         let mut stage = self.lock();
-        if let Stage::Open(_) = *stage {
-            let before = std::mem::replace(&mut *stage, Stage::Expired(Some(Err(E::timed_out()))));
-            drop(stage);
-            before.wake();
-        }
+        let Stage::Open(listener, at_deadline) = &mut *stage else {
+            return None;
+        };
+        let listener = std::mem::replace(listener, Listener::Nobody);
+        *stage = Stage::Expired(at_deadline.take().or_else(|| Some(Err(E::abandoned()))));
+        Some(listener)
     }
 
     fn is_over(&self) -> bool {
-        !matches!(*self.lock(), Stage::Open(_))
+        !matches!(*self.lock(), Stage::Open(..))
     }
 }
 
@@ -247,14 +223,16 @@ struct Slot<V> {
 }
 
 enum Stage<V> {
-    Open(Listener),
+    /// With the outcome that the deadline would give.
+    Open(Listener, Option<V>),
     Done(V),
     Taken,
     /// Ended before its answer was there, which is still to come and will be dropped.
     Expired(Option<V>),
 }
 
-enum Listener {
+/// The user who waits at this moment.
+pub enum Listener {
     Nobody,
     Task(Waker),
     Thread(Thread),
@@ -263,7 +241,7 @@ enum Listener {
 impl<V> Slot<V> {
     fn new() -> Self {
         Self {
-            stage: Mutex::new(Stage::Open(Listener::Nobody)),
+            stage: Mutex::new(Stage::Open(Listener::Nobody, None)),
         }
     }
 
@@ -278,14 +256,17 @@ impl<V> Slot<V> {
         }
         let before = std::mem::replace(&mut *stage, Stage::Done(value));
         drop(stage);
-        before.wake();
+        let Stage::Open(listener, _) = before else {
+            panic!("an operation ended twice");
+        };
+        listener.wake();
     }
 
     /// Takes the outcome, if it is there. Otherwise registers the listener.
     fn take_or(&self, listener: impl FnOnce() -> Listener) -> Option<V> {
         let mut stage = self.lock();
         match &mut *stage {
-            Stage::Open(known) => {
+            Stage::Open(known, _) => {
                 *known = listener();
                 None
             }
@@ -301,18 +282,9 @@ impl<V> Slot<V> {
     }
 }
 
-impl<V> Stage<V> {
-    /// Wakes the listener of this stage. Call it with no lock held.
-    fn wake(self) {
-        match self {
-            Self::Open(listener) => listener.wake(),
-            Self::Done(_) | Self::Taken | Self::Expired(_) => panic!("an operation ended twice"),
-        }
-    }
-}
-
 impl Listener {
-    fn wake(self) {
+    /// Call it with no lock held.
+    pub(crate) fn wake(self) {
         match self {
             Self::Nobody => {}
             // An executor that is gone may panic. That is no reason for this replica to stop, nor for others to wait.
@@ -348,15 +320,15 @@ mod tests {
         let (answer, pending) = Answer::<u8, Gone>::new();
         let limit = answer.limit();
         let waiting = thread::spawn(move || pending.wait());
-        limit.expire();
-        limit.expire();
+        limit.expire().into_iter().for_each(Listener::wake);
+        limit.expire().into_iter().for_each(Listener::wake);
         assert_eq!(waiting.join().expect("no panic"), Err(Gone));
         assert!(limit.is_over());
         answer.send(Ok(7));
         let (answer, pending) = Answer::<u8, Gone>::new();
         let limit = answer.limit();
         answer.send(Ok(7));
-        limit.expire();
+        limit.expire().into_iter().for_each(Listener::wake);
         assert_eq!(pending.wait(), Ok(7));
     }
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::Conditions;
 
 use crate::session::Once;
 
@@ -14,22 +13,13 @@ use crate::session::Once;
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # use std::time::Duration;
 /// # use little_raft::builtin::MemoryCluster;
-/// # use little_raft::error::{FailedCondition, ProposeError};
+/// # use little_raft::error::ProposeError;
 /// # use little_raft::builtin::MemoryStorage;
 /// # use little_raft::{ProposeOptions, Replica};
 /// # let replica = leader()?;
-/// // Not if it comes too late to be among the first ten.
-/// let early = ProposeOptions::new().up_to_index(10);
-/// let refused = loop {
-///     if let Err(error) = replica.propose_with("+", early).wait() {
-///         break error;
-///     }
-/// };
-/// assert!(matches!(refused, ProposeError::ConditionFailed(FailedCondition::IndexMax { wanted: 10, .. })));
-///
-/// // Not if the members are others than we know.
-/// let known = ProposeOptions::new().at_members_version(99);
-/// assert!(replica.propose_with("+", known).wait().is_err());
+/// // Not if another leader was elected meanwhile.
+/// let earlier = ProposeOptions::new().in_term(0);
+/// assert!(matches!(replica.propose_with("+", earlier).wait(), Err(ProposeError::OtherTerm { .. })));
 ///
 /// // Not longer than this, whoever is away.
 /// # let alone = Replica::builder(1).members([(1, ""), (2, "")])
@@ -42,7 +32,7 @@ use crate::session::Once;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[must_use = "it says how to propose, and proposes nothing"]
 pub struct ProposeOptions {
-    pub(crate) conditions: Conditions,
+    pub(crate) term: Option<u64>,
     pub(crate) within: Option<Duration>,
     pub(crate) once: Option<Once>,
 }
@@ -53,8 +43,8 @@ impl ProposeOptions {
         Self::default()
     }
 
-    /// Ends the wait after this time at the latest: with [`NoLeader`](crate::error::ProposeError::NoLeader) if the command was
-    /// given to none, and as [`Unknown`](crate::error::ProposeError::Unknown) if it is on its way or in the log. Without this, the
+    /// Ends the wait after this time at the latest: with [`NoLeader`](crate::error::ProposeError::NoLeader) if no leader
+    /// has the command, and as [`Unknown`](crate::error::ProposeError::Unknown) if it is on its way or in the log. Without this, the
     /// builder's [`timeout`](crate::Builder::timeout) counts.
     pub fn within(mut self, time: Duration) -> Self {
         self.within = Some(time);
@@ -69,19 +59,7 @@ impl ProposeOptions {
 
     /// Appends the command only in this term: while the same leader leads.
     pub fn in_term(mut self, term: u64) -> Self {
-        self.conditions.leader_term = Some(term);
-        self
-    }
-
-    /// Appends the command only while the membership has this [version](crate::Status::members_version).
-    pub fn at_members_version(mut self, version: u64) -> Self {
-        self.conditions.members_version = Some(version);
-        self
-    }
-
-    /// Appends the command only at this index of the log or an earlier one.
-    pub fn up_to_index(mut self, index: u64) -> Self {
-        self.conditions.index_max = Some(index);
+        self.term = Some(term);
         self
     }
 }

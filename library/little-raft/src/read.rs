@@ -1,12 +1,11 @@
 //! Reads on their way to the state machine, and their results.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::ReadTask;
 use crate::error::ReadError;
-use crate::pending::{Answer, Limit};
+use crate::pending::{Answer, Wait};
 
 /// The result of a stale read, and its age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +37,7 @@ impl<M, T: Send + 'static, F: FnOnce(&M, u64) -> T + Send> ReadTask<M> for Look<
         self.answer.send(Err(error));
     }
 
-    fn limit(&self) -> Option<Arc<dyn Limit>> {
-        Some(self.answer.limit())
+    fn wait(&self) -> &dyn Wait<ReadError> {
+        &self.answer
     }
 }

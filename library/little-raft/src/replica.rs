@@ -2,18 +2,16 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Codec, ConfigError, EntryKind, Member, Membership, ReplicaId, Timing};
 
-use crate::engine::{ChangeRequest, Input, Proposal, SessionCommand, TransferRequest, Waiter};
+use crate::engine::{ChangeRequest, Input, SessionCommand, Submission, TransferRequest, Waiter};
 use crate::error::{
     MembersError, ProposeError, ReadError, SnapshotError, StopReason, TransferError,
 };
 use crate::members::MemberChange;
-use crate::own_session::OwnSession;
-use crate::pending::{Answer, Paused, Pending};
+use crate::pending::{Answer, Pending};
 use crate::proposal::{Command, Committed, ProposeOptions};
 use crate::read::{Look, Stale};
 use crate::runtime::Runtime;
@@ -34,7 +32,6 @@ pub struct Replica<M: StateMachine> {
 
 struct Handle<M: StateMachine> {
     runtime: Arc<Runtime<M>>,
-    own_session: OwnSession,
     command_bytes_max: usize,
     cluster_id: u64,
     /// Members are reached at addresses of the form `host:port`.
@@ -45,17 +42,18 @@ impl<M: StateMachine> Replica<M> {
     /// Proposes a command, on any replica: it is forwarded to the leader. Ends with what the state machine answered
     /// here, once the command is durable on a majority and applied here.
     ///
+    /// The command is applied once, also if the leader dies meanwhile: this replica then proposes it again, if the log shows that it
+    /// was lost. Commands that are proposed on one replica are applied in the order of the calls.
+    ///
     /// The wait ends after the builder's [`timeout`](crate::Builder::timeout) at the latest: with
-    /// [`NoLeader`](ProposeError::NoLeader) if the command was given to no leader, and else as
-    /// [`Unknown`](ProposeError::Unknown). Of two that are under way at the same time either may be applied first, if
-    /// leadership changes; [`propose_together`](Self::propose_together) keeps them in order.
+    /// [`NoLeader`](ProposeError::NoLeader) if no leader has the command, and else as [`Unknown`](ProposeError::Unknown).
     pub fn propose(&self, command: impl Command) -> Pending<M::Response, ProposeError> {
         let (answer, pending) = Answer::new();
-        self.give(Proposal::command(command.into_bytes(), answer));
+        self.give(Submission::command(command.into_bytes(), answer));
         pending
     }
 
-    /// Proposes a command on terms of its own: under conditions, within a time, once however often it is tried. Ends with its
+    /// Proposes a command on terms of its own: in one term only, within a time, once however often it is tried. Ends with its
     /// response and its index.
     ///
     /// ```
@@ -119,7 +117,7 @@ impl<M: StateMachine> Replica<M> {
             waiter.fail(ProposeError::NoSessions);
         } else {
             let payload = SessionCommand::Register.to_bytes();
-            let proposal = Proposal::new(EntryKind::Session, payload, waiter);
+            let proposal = Submission::new(EntryKind::Session, payload, waiter);
             self.handle.runtime.input(Input::Propose(proposal));
         }
         pending
@@ -132,11 +130,7 @@ impl<M: StateMachine> Replica<M> {
         options: ProposeOptions,
         waiter: Waiter<M::Response>,
     ) {
-        let ProposeOptions {
-            conditions,
-            within,
-            once,
-        } = options;
+        let ProposeOptions { term, within, once } = options;
         let (kind, payload) = match once {
             Some(_) if M::response_codec().is_none() => {
                 return waiter.fail(ProposeError::NoSessions);
@@ -147,12 +141,12 @@ impl<M: StateMachine> Replica<M> {
             }
             None => (kind, payload),
         };
-        let mut proposal = Proposal::new(kind, payload, waiter);
-        (proposal.conditions, proposal.within) = (conditions, within);
+        let mut proposal = Submission::new(kind, payload, waiter);
+        (proposal.term, proposal.within) = (term, within);
         self.give(proposal);
     }
 
-    fn give(&self, proposal: Proposal<M::Response>) {
+    fn give(&self, proposal: Submission<M::Response>) {
         let (bytes, bytes_max) = (proposal.payload.len(), self.handle.command_bytes_max);
         if bytes > bytes_max {
             let error = ProposeError::TooLarge { bytes, bytes_max };
@@ -295,7 +289,7 @@ impl<M: StateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// At once if no leader is known. If the question or the answer is lost with the leader, this ends as without a leader, too.
+    /// If no leader answers within the builder's [`timeout`](crate::Builder::timeout). A question to a lost leader is asked again.
     pub fn ask_leader(&self, question: impl Command) -> Pending<Bytes, ReadError> {
         let (answer, pending) = Answer::new();
         let question = question.into_bytes();
@@ -530,16 +524,6 @@ impl<M: StateMachine> Replica<M> {
         self.handle.command_bytes_max
     }
 
-    /// Ends after this time. Fails at once if the replica stops: nobody may try again then, since this is no wait any more.
-    pub(crate) async fn pause(&self, time: Duration) -> Result<(), ProposeError> {
-        let (answer, pending) = Answer::new();
-        self.handle.runtime.pause(time, answer);
-        match pending.await {
-            Err(Paused::Elapsed) => Ok(()),
-            Err(Paused::Stopped) => Err(ProposeError::Stopped),
-        }
-    }
-
     /// Answers programs outside of the group from now on, as long as somebody holds this replica.
     #[cfg(feature = "net")]
     pub(crate) fn answer_callers(
@@ -552,10 +536,6 @@ impl<M: StateMachine> Replica<M> {
         self.handle.runtime.answer_callers(answer);
     }
 
-    pub(crate) fn own_session(&self) -> &OwnSession {
-        &self.handle.own_session
-    }
-
     pub(crate) fn new(
         runtime: Arc<Runtime<M>>,
         command_bytes_max: usize,
@@ -565,7 +545,6 @@ impl<M: StateMachine> Replica<M> {
         Self {
             handle: Arc::new(Handle {
                 runtime,
-                own_session: OwnSession::default(),
                 command_bytes_max,
                 cluster_id,
                 has_hosts,

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use little_raft_core::codec_struct;
 
-/// A client's side of a session: gives each command a number, and remembers which are open. Most programs need only
-/// [`Replica::propose_once`](crate::Replica::propose_once), which has one of its own.
+/// A client's side of a session: gives each command a number, and remembers which are open. Most programs need none:
+/// [`Replica::propose`](crate::Replica::propose) applies a command once, also if leaders die. A session is for a command that must
+/// outlive the replica that was asked, or its time limit.
 ///
 /// The group keeps the response of every command proposed under a session, so that a command whose outcome was
 /// [unknown](crate::error::ProposeError::Unknown) can be proposed again, on any replica, and is applied once: a retry is
@@ -51,7 +52,7 @@ use little_raft_core::codec_struct;
 ///     match replica.propose_with("+", ProposeOptions::new().once(once)).wait() {
 ///         Ok(committed) => break committed.response,
 ///         // The same name: it can't count twice.
-///         Err(ProposeError::Unknown | ProposeError::NoLeader) => {}
+///         Err(ProposeError::Unknown(_) | ProposeError::NoLeader) => {}
 ///         Err(error) => return Err(error.into()),
 ///     }
 /// };
@@ -94,6 +95,7 @@ impl Session {
     }
 
     /// How many commands are not [settled](Self::settle).
+    #[cfg(feature = "net")]
     pub(crate) fn open_count(&self) -> usize {
         self.open.len()
     }

@@ -68,7 +68,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::error::ProposeError;
 use crate::pending::Pending;
-use crate::proposal::Committed;
+use crate::proposal::{Committed, ProposeOptions};
 use crate::replica::Replica;
 use crate::state_machine::{Entry, Question, ResponseCodec, Snapshot, StateMachine};
 
@@ -109,11 +109,10 @@ impl<M> Deref for Typed<M> {
 }
 
 impl<M: Machine> Replica<Typed<M>> {
-    /// Proposes a command until its outcome is known, for this time at most. It is applied once: see
-    /// [`propose_once`](Self::propose_once).
+    /// Proposes a command, and waits this time at most. It is applied once: see [`propose`](Self::propose).
     ///
     /// # Errors
-    /// As [`propose_once`](Self::propose_once).
+    /// As [`propose`](Self::propose).
     ///
     /// # Panics
     /// If MessagePack can't express the command. It has no integers of 128 bits, for example.
@@ -122,7 +121,7 @@ impl<M: Machine> Replica<Typed<M>> {
         command: &M::Command,
         within: Duration,
     ) -> Pending<Committed<M::Response>, ProposeError> {
-        self.propose_once(to_bytes(command), within)
+        self.propose_with(to_bytes(command), ProposeOptions::new().within(within))
     }
 }
 

@@ -15,7 +15,7 @@ use common::{Group, Journal, outcome, timing, until};
 use little_raft::builtin::MemoryLink;
 use little_raft::builtin::MemoryStorage;
 use little_raft::cluster::{Inbox, Message};
-use little_raft::error::{Bound, ProposeError, ReadError, StopReason};
+use little_raft::error::{Bound, ProposeError, ReadError, StopReason, UnknownCause};
 use little_raft::status::State;
 use little_raft::{Cluster, Pending, ProposeOptions, Replica, ReplicaId, Status, Timing};
 use little_raft_core::message::Body;
@@ -71,7 +71,10 @@ fn a_panicking_command_stops_the_replica_and_ends_every_wait() {
         (is_bound && status.applied == status.last).then_some(status)
     });
     let pending = group.at(1).propose("panic");
-    assert_eq!(outcome(pending), Err(ProposeError::Unknown));
+    assert_eq!(
+        outcome(pending),
+        Err(ProposeError::Unknown(UnknownCause::Stopped))
+    );
     let reason = until("it stops", || group.at(1).stopped());
     let (index, term) = (status.applied + 1, status.term);
     let text = format!("told to (the state machine was at {index}@{term})");
@@ -112,42 +115,6 @@ fn a_replica_can_be_stopped_from_inside() {
     let reason = until("it stops", || group.at(1).stopped());
     assert_eq!(reason, StopReason::Requested);
     assert_eq!(outcome(group.at(1).stop()), Ok(()), "again");
-}
-
-#[test]
-fn what_waits_beyond_the_bound_is_refused() {
-    let group = Group::with(3, |builder| builder.parked_max(2, 1000));
-    let leader = group.leader();
-    group.hub.isolate(leader);
-    until("it steps down", || {
-        group.at(leader).status().leader.is_none().then_some(())
-    });
-    let first = group.at(leader).propose("1");
-    let second = group.at(leader).propose("2");
-    assert_eq!(
-        outcome(group.at(leader).propose("3")),
-        Err(ProposeError::Busy(Bound::Count(2)))
-    );
-    group.hub.heal();
-    outcome(first).expect("it waited for a leader");
-    outcome(second).expect("it waited for a leader");
-}
-
-#[test]
-fn bytes_that_wait_beyond_the_bound_are_refused() {
-    let group = Group::with(3, |builder| builder.parked_max(100, 1000));
-    let leader = group.leader();
-    group.hub.isolate(leader);
-    until("it steps down", || {
-        group.at(leader).status().leader.is_none().then_some(())
-    });
-    let large = group.at(leader).propose("x".repeat(700));
-    let more = outcome(group.at(leader).propose("x".repeat(700)));
-    assert_eq!(more, Err(ProposeError::Busy(Bound::Bytes(1000))));
-    let small = group.at(leader).propose("x".repeat(200));
-    group.hub.heal();
-    outcome(large).expect("it waited for a leader");
-    outcome(small).expect("there was room for it");
 }
 
 #[test]
@@ -278,14 +245,17 @@ fn stopping_ends_what_waits_as_far_as_is_known() {
     let parked = group.at(leader).propose("parked");
     let read = group.at(leader).read_barrier();
     assert_eq!(outcome(group.at(leader).stop()), Ok(()));
-    assert_eq!(outcome(in_the_log), Err(ProposeError::Unknown));
+    assert_eq!(
+        outcome(in_the_log),
+        Err(ProposeError::Unknown(UnknownCause::Stopped))
+    );
     assert_eq!(outcome(parked), Err(ProposeError::Stopped));
     assert_eq!(outcome(read), Err(ReadError::Stopped));
     assert_eq!(group.at(leader).stopped(), Some(StopReason::Requested));
 }
 
 #[test]
-fn p54_what_another_leader_replaced_is_told_as_not_applied() {
+fn p54_what_another_leader_replaced_is_proposed_again() {
     let group = Group::new(3);
     let old = group.leader();
     group.hub.isolate(old);
@@ -293,9 +263,9 @@ fn p54_what_another_leader_replaced_is_told_as_not_applied() {
     let other = another_leader(&group, old);
     assert_eq!(outcome(group.at(other).propose("kept")), Ok(1));
     group.hub.heal();
-    assert_eq!(outcome(lost), Err(ProposeError::NotApplied));
+    assert_eq!(outcome(lost), Ok(2));
     let commands = outcome(group.at(old).read(|journal| journal.commands.clone()));
-    assert_eq!(commands.expect("it is read"), ["kept"]);
+    assert_eq!(commands.expect("it is read"), ["kept", "lost"]);
 }
 
 /// A follower had stored the entry, but its reply was lost.
@@ -338,7 +308,7 @@ fn another_leader(group: &Group, old: u64) -> u64 {
 
 /// The new leader's log is shorter than the lost entries, and no new proposal fills it.
 #[test]
-fn what_stood_behind_the_new_leaders_log_is_told_too() {
+fn what_stood_behind_the_new_leaders_log_is_proposed_again_too() {
     let group = Group::new(3);
     let old = group.leader();
     group.hub.isolate(old);
@@ -352,8 +322,8 @@ fn what_stood_behind_the_new_leaders_log_is_told_too() {
         })
     });
     group.hub.heal();
-    for pending in lost {
-        assert_eq!(outcome(pending), Err(ProposeError::NotApplied));
+    for (count, pending) in (1..).zip(lost) {
+        assert_eq!(outcome(pending), Ok(count));
     }
 }
 
@@ -410,7 +380,7 @@ fn a_failed_log_stops_the_replica_with_its_reason() {
     group.storages[0].fail();
     assert_eq!(
         outcome(group.at(1).propose("2")),
-        Err(ProposeError::Unknown)
+        Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     let reason = until("it stops", || group.at(1).stopped());
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
@@ -431,7 +401,7 @@ fn a_failed_append_of_the_logs_thread_ends_the_replica() {
     assert_eq!(outcome(replica.propose("1")), Ok(1));
     storage.fail();
     let lost = outcome(replica.propose("2"));
-    assert_eq!(lost, Err(ProposeError::Unknown));
+    assert_eq!(lost, Err(ProposeError::Unknown(UnknownCause::Stopped)));
     let reason = until("it stops", || replica.stopped());
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
-use little_raft::error::{ProposeError, StartError};
+use little_raft::error::{ProposeError, StartError, UnknownCause};
 use little_raft::recovery::inspect_group;
 use little_raft::status::State;
 use little_raft::{Builder, Replica, Timing};
@@ -212,7 +212,7 @@ fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
     assert_eq!(outcome(replica.propose("one")), Ok(1));
     assert_eq!(outcome(replica.propose("two")), Ok(2));
     let panics = outcome(replica.propose("panic"));
-    assert_eq!(panics, Err(ProposeError::Unknown));
+    assert_eq!(panics, Err(ProposeError::Unknown(UnknownCause::Stopped)));
     let reason = until("it stops", || replica.stopped());
     assert!(reason.is_failure());
     let checksum = crc32c::crc32c(b"panic");

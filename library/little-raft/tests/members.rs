@@ -115,7 +115,7 @@ fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
         let command = format!("command {number}");
         match outcome(replica.propose(command.clone())) {
             Ok(_) => acknowledged.push(command),
-            Err(ProposeError::Unknown | ProposeError::NotApplied | ProposeError::NoLeader) => {}
+            Err(ProposeError::Unknown(_) | ProposeError::NoLeader) => {}
             Err(error) => panic!("{error}"),
         }
     }

@@ -6,7 +6,7 @@ mod common;
 use std::time::{Duration, Instant};
 
 use common::{Group, Journal, outcome, response, until};
-use little_raft::error::{FailedCondition, ProposeError, ReadError, TransferError};
+use little_raft::error::{ProposeError, ReadError, TransferError};
 use little_raft::{Builder, ProposeOptions, ReplicaId, Storage, Timing};
 
 #[test]
@@ -263,50 +263,20 @@ fn a_snapshot_takes_the_time_it_is_given() {
 fn a_proposal_whose_condition_fails_is_not_applied() {
     let group = Group::new(3);
     let (leader, follower) = (group.leader(), group.follower());
-    until("the data directories are bound", || {
-        // The follower may learn of the commit before the leader's status shows it.
-        let both = [leader, follower].map(|id| group.at(id).status());
-        let are_bound = both.iter().all(|status| {
-            let mut members = status.members.iter();
-            members.all(|it| it.incarnation.is_some()) && status.applied == both[0].last
-        });
-        are_bound.then_some(())
-    });
-    let status = group.at(leader).status();
-    let (version, last) = (status.members_version, status.last);
-    let none = ProposeOptions::new();
-    let today = status.term;
-    let other_term = FailedCondition::LeaderTerm {
-        wanted: today + 1,
-        today,
-    };
-    let other_members = FailedCondition::MembersVersion {
-        wanted: version + 1,
-        today: version,
-    };
-    let too_late = FailedCondition::IndexMax {
-        wanted: last,
-        today: last + 1,
-    };
-    let fail = [
-        (none.in_term(today + 1), other_term),
-        (none.at_members_version(version + 1), other_members),
-        (none.up_to_index(last), too_late),
-    ];
-    let hold = [
-        none,
-        none.in_term(status.term),
-        none.at_members_version(version),
-        none.up_to_index(last + 9),
-    ];
-    for id in [leader, follower] {
-        for (conditions, failed) in fail {
-            let outcome = response(group.at(id).propose_with("never", conditions));
-            assert_eq!(outcome, Err(ProposeError::ConditionFailed(failed)));
-        }
-    }
-    for (count, conditions) in hold.into_iter().enumerate() {
-        let outcome = response(group.at(follower).propose_with("once", conditions));
-        assert_eq!(outcome, Ok(count + 1), "{conditions:?}");
+    let today = group.at(leader).status().term;
+    for (count, id) in (1..).zip([leader, follower]) {
+        let in_term = |term| {
+            response(
+                group
+                    .at(id)
+                    .propose_with("x", ProposeOptions::new().in_term(term)),
+            )
+        };
+        let wanted = today + 1;
+        assert_eq!(
+            in_term(wanted),
+            Err(ProposeError::OtherTerm { wanted, today })
+        );
+        assert_eq!(in_term(today), Ok(count));
     }
 }

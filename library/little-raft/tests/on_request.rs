@@ -4,18 +4,18 @@
 mod common;
 
 use std::io::{self, Read};
-use std::pin::Pin;
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use common::{BOUND, Bound, Group, Journal, outcome, timing, until};
 use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::MemoryStorage;
-use little_raft::error::ProposeError;
+use little_raft::error::{ProposeError, UnknownCause};
 use little_raft::status::Status;
 use little_raft::{Entry, ProposeOptions, Replica, StateMachine};
+
+fn within(time: Duration) -> ProposeOptions {
+    ProposeOptions::new().within(time)
+}
 
 /// Each leader is cut off while commands are under way. Each of them counts once.
 #[test]
@@ -25,7 +25,9 @@ fn a_command_is_proposed_until_its_outcome_is_known() {
         let leader = group.leader();
         let proposed = (0..30).map(|number| {
             let command = format!("{round}: {number}");
-            group.at(1 + number % 3).propose_once(command, BOUND)
+            group
+                .at(1 + number % 3)
+                .propose_with(command, within(BOUND))
         });
         let proposed: Vec<_> = proposed.collect();
         group.hub.isolate(leader);
@@ -50,7 +52,8 @@ fn a_command_is_proposed_until_its_outcome_is_known() {
 fn a_command_without_a_leader_is_given_up_in_time() {
     let group = Group::new(3);
     let leader = group.leader();
-    let first = outcome(group.at(leader).propose_once("first", BOUND)).expect("it is applied");
+    let first =
+        outcome(group.at(leader).propose_with("first", within(BOUND))).expect("it is applied");
     assert_eq!(first.response, 1);
     let status = outcome(
         group
@@ -60,75 +63,30 @@ fn a_command_without_a_leader_is_given_up_in_time() {
     assert!(status.is_ok());
     group.hub.isolate(leader);
     let soon = Duration::from_millis(100);
-    let lost = outcome(group.at(leader).propose_once("lost", soon));
-    assert_eq!(lost, Err(ProposeError::Unknown), "it is in the log");
+    let lost = outcome(group.at(leader).propose_with("lost", within(soon)));
+    assert_eq!(
+        lost,
+        Err(ProposeError::Unknown(UnknownCause::TimeLimit)),
+        "it is in the log"
+    );
     let alone = |status: &Status| status.leader.is_none();
     outcome(group.at(leader).status_when(alone)).expect("it steps down");
-    let none = outcome(group.at(leader).propose_once("none", soon));
+    let none = outcome(group.at(leader).propose_with("none", within(soon)));
     assert_eq!(none, Err(ProposeError::NoLeader));
 }
 
-/// The replica stops while a command is proposed again and again.
 #[test]
 fn a_replica_that_stops_ends_all_waits() {
     let _bound = Bound::new();
-    for timeout in [5_000, 1, 1, 1, 1, 1] {
-        let alone = Replica::builder(1).members([(1, ""), (2, "")]);
-        let alone = alone.storage(MemoryStorage::new()).timing(timing());
-        // With a short one, it mostly pauses between two attempts.
-        let alone = alone.timeout(Duration::from_millis(timeout));
-        let replica = alone.cluster(MemoryCluster::new().link(1));
-        let replica = replica.start(Journal::default()).expect("it starts");
-        let proposed = [(); 9].map(|()| replica.propose_once("x", BOUND));
-        let never = replica.status_when(|status| status.leader.is_some());
-        outcome(replica.stop()).expect("nothing has failed");
-        for pending in proposed {
-            outcome(pending).expect_err("it was never proposed");
-        }
-        outcome(never).expect_err("the status won't change again");
-    }
-}
-
-/// The waker of a task. It holds up the thread that wakes it.
-struct Holds {
-    reached: Sender<()>,
-    released: Mutex<Receiver<()>>,
-}
-
-impl Wake for Holds {
-    fn wake(self: Arc<Self>) {
-        self.reached.send(()).expect("the test waits for it");
-        let released = self.released.lock().expect("no panic");
-        released.recv().expect("the test releases it");
-    }
-}
-
-/// A command waits for the session that another one registers, and the replica stops before it has seen that.
-#[test]
-fn a_command_that_waits_for_another_ends_with_the_replica() {
-    let _bound = Bound::new();
     let alone = Replica::builder(1).members([(1, ""), (2, "")]);
     let alone = alone.storage(MemoryStorage::new()).timing(timing());
-    let alone = alone.cluster(MemoryCluster::new().link(1));
-    let replica = alone.start(Journal::default()).expect("it starts");
-    let first = replica.propose_once("first", BOUND);
-
-    let soon = ProposeOptions::new().within(Duration::from_secs(1));
-    let mut given_up = replica.propose_with("given up", soon);
-    let ((reached, is_reached), (release, released)) = (channel(), channel());
-    let released = Mutex::new(released);
-    let waker = Waker::from(Arc::new(Holds { reached, released }));
-    let polled = Pin::new(&mut given_up).poll(&mut Context::from_waker(&waker));
-    assert!(polled.is_pending(), "there is no leader");
-    is_reached.recv_timeout(BOUND).expect("its time ends");
-
-    let second = replica.propose_once("second", BOUND);
-    let stopped = replica.stop();
-    release.send(()).expect("the replica's thread waits");
-    outcome(stopped).expect("nothing has failed");
-    for pending in [first, second] {
-        assert_eq!(outcome(pending), Err(ProposeError::Stopped));
-    }
+    let replica = alone.cluster(MemoryCluster::new().link(1));
+    let replica = replica.start(Journal::default()).expect("it starts");
+    let proposed = replica.propose_with("x", within(BOUND));
+    let never = replica.status_when(|status| status.leader.is_some());
+    outcome(replica.stop()).expect("nothing has failed");
+    assert_eq!(outcome(proposed), Err(ProposeError::Stopped));
+    outcome(never).expect_err("the status won't change again");
 }
 
 #[test]
@@ -136,7 +94,7 @@ fn a_snapshot_is_taken_on_request() {
     let group = Group::new(1);
     let mut index = 0;
     for count in 1..=3 {
-        let applied = outcome(group.at(1).propose_once("x", BOUND)).expect("it is applied");
+        let applied = outcome(group.at(1).propose_with("x", within(BOUND))).expect("it is applied");
         let snapshots = [(); 2].map(|()| group.at(1).take_snapshot());
         for snapshot in snapshots {
             let taken = outcome(snapshot).expect("it is taken");

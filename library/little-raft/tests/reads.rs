@@ -12,7 +12,7 @@ use common::{Group, Journal, outcome, until};
 use little_raft::builtin::MemoryLink;
 use little_raft::builtin::MemoryStorage;
 use little_raft::cluster::{Inbox, Message};
-use little_raft::error::{ProposeError, ReadError};
+use little_raft::error::{ProposeError, ReadError, UnknownCause};
 use little_raft::{Builder, Cluster, ReplicaId, Timing};
 use little_raft_core::message::Body;
 
@@ -60,11 +60,7 @@ fn a_token_reads_what_was_written_on_any_replica() {
     }
     let index = group.at(leader).status().last + 1_000;
     let error = outcome(group.at(follower).read_at_least(index, |_| ()));
-    let applied = group.at(follower).status().applied;
-    assert_eq!(error, Err(ReadError::NotReached { index, applied }));
-    let text = error.expect_err("it is of the future").to_string();
-    let (wanted, reached) = (format!("index {index}"), format!("up to {applied}"));
-    assert!(text.contains(&wanted) && text.contains(&reached), "{text}");
+    assert_eq!(error, Err(ReadError::NotReached { index }));
 }
 
 #[test]
@@ -84,10 +80,9 @@ fn any_replica_asks_the_leaders_state_machine() {
     assert_eq!(too_long, Err(ReadError::TooLong { bytes, bytes_max }));
 
     group.kill(leader);
-    until("the next leader answers", || {
-        let answer = outcome(group.at(follower).ask_leader("who leads")).ok()?;
-        (!answer.ends_with(format!("in term {term}").as_bytes())).then_some(())
-    });
+    // The question goes to the dead leader first.
+    let answer = outcome(group.at(follower).ask_leader("who leads")).expect("it is asked again");
+    assert!(!answer.ends_with(format!("in term {term}").as_bytes()));
 }
 
 /// A follower hears of a commit with the next heartbeat, unless it asks.
@@ -182,7 +177,10 @@ fn a_read_behind_a_command_that_hangs_ends_in_time() {
     until("it hangs", || is_stuck.load(Ordering::SeqCst).then_some(()));
     let read = outcome(group.at(1).read(|it| it.commands.len()));
     assert_eq!(read, Err(ReadError::MachineBusy));
-    assert_eq!(outcome(stuck), Err(ProposeError::Unknown));
+    assert_eq!(
+        outcome(stuck),
+        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+    );
     hangs.store(false, Ordering::SeqCst);
     assert_eq!(outcome(group.at(1).propose("on")), Ok(2));
 }

@@ -12,7 +12,7 @@ use common::durable::{Counter, Disk};
 use common::{BOUND, Bound, Group, Journal, outcome, response, stop, until};
 use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::MemoryStorage;
-use little_raft::error::ProposeError;
+use little_raft::error::{ProposeError, UnknownCause};
 use little_raft::{Entry, Once, ProposeOptions, Replica, Session, StateMachine, Storage, Timing};
 
 fn under(once: Once) -> ProposeOptions {
@@ -153,10 +153,7 @@ fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<Stri
         let options = under(once).within(Duration::from_millis(50));
         while let Err(error) = outcome(replica.propose_with(command.clone(), options)) {
             let may_go_on = error.is_unknown() || error == ProposeError::NoLeader;
-            assert!(
-                may_go_on || error == ProposeError::NotApplied,
-                "{command}: {error}"
-            );
+            assert!(may_go_on, "{command}: {error}");
             assert!(begun.elapsed() < BOUND, "{command} has no end");
         }
         session.settle(once);
@@ -264,7 +261,10 @@ fn waits_end_within_their_time() {
     let within = |millis| ProposeOptions::new().within(Duration::from_millis(millis));
     let begun = Instant::now();
     let appended = group.at(leader).propose_with("appended", within(40));
-    assert_eq!(response(appended), Err(ProposeError::Unknown));
+    assert_eq!(
+        response(appended),
+        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+    );
     let took = begun.elapsed();
     assert!(took >= Duration::from_millis(40), "{took:?}");
     until("it steps down", || {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use common::durable::{Counter, Disk};
 use common::{BOUND, Bound, Dir, Journal, outcome, response, stop, timing, until};
 use little_raft::builtin::MemoryCluster;
-use little_raft::error::{ProposeError, StopReason};
+use little_raft::error::{ProposeError, StopReason, UnknownCause};
 use little_raft::event::Event;
 use little_raft::skip::{EntryId, SkipError, skip_entry};
 use little_raft::state_machine::LibraryState;
@@ -63,7 +63,9 @@ impl Group {
     /// Starts three replicas that have applied the command `before`.
     fn three(&self) -> [Replica<Journal>; 3] {
         let three = [1, 2, 3].map(|id| self.start(id));
-        assert!(outcome(three[0].propose_once("before", BOUND)).is_ok());
+        assert!(
+            outcome(three[0].propose_with("before", ProposeOptions::new().within(BOUND))).is_ok()
+        );
         for replica in &three {
             assert_eq!(commands(replica), ["before"]);
         }
@@ -72,7 +74,7 @@ impl Group {
 
     /// Proposes the command `panic`, and waits until these replicas have all stopped at it.
     fn poison(&self, replicas: Vec<Replica<Journal>>) -> EntryId {
-        drop(replicas[0].propose_once("panic", BOUND));
+        drop(replicas[0].propose_with("panic", ProposeOptions::new().within(BOUND)));
         self.all_fail(replicas)
     }
 
@@ -132,7 +134,7 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
         group.skip(id, entry);
         group.start(id)
     });
-    assert!(outcome(one.propose_once("after", BOUND)).is_ok());
+    assert!(outcome(one.propose_with("after", ProposeOptions::new().within(BOUND))).is_ok());
     for replica in [&one, &two] {
         assert_eq!(commands(replica), ["before", "after"]);
         outcome(replica.take_snapshot()).expect("it is taken");
@@ -178,7 +180,7 @@ fn a_replica_that_has_stopped_at_the_entry_follows_the_majority() {
 fn one_replica_skips_nothing_that_the_majority_has_applied() {
     let group = Group::new("minority", 3);
     let (one, two, three) = (group.start_mended(1), group.start_mended(2), group.start(3));
-    assert!(outcome(one.propose_once("panic", BOUND)).is_ok());
+    assert!(outcome(one.propose_with("panic", ProposeOptions::new().within(BOUND))).is_ok());
     let entry = failure(&three);
     let refused = skip_entry(group.dir(1), entry);
     assert!(
@@ -195,7 +197,7 @@ fn one_replica_skips_nothing_that_the_majority_has_applied() {
     let three = three.start(Journal::default()).expect("it starts");
     let said = told.recv_timeout(BOUND).expect("it says what it waits for");
     assert!(said.contains("until a majority has agreed"), "{said}");
-    assert!(outcome(one.propose_once("after", BOUND)).is_ok());
+    assert!(outcome(one.propose_with("after", ProposeOptions::new().within(BOUND))).is_ok());
     assert_eq!(commands(&two), ["panic", "after"]);
     assert!(three.status().applied < entry.position.index);
 }
@@ -204,7 +206,7 @@ fn one_replica_skips_nothing_that_the_majority_has_applied() {
 fn a_replica_that_has_applied_a_skipped_entry_stops() {
     let group = Group::new("applied", 3);
     let (one, two, three) = (group.start(1), group.start(2), group.start_mended(3));
-    drop(three.propose_once("panic", BOUND));
+    drop(three.propose_with("panic", ProposeOptions::new().within(BOUND)));
     let entry = group.all_fail(vec![one, two]);
     let [one, two] = [1, 2].map(|id| group.start(id));
     until("it is applied", || {
@@ -226,7 +228,7 @@ fn a_skip_needs_the_very_entry_and_is_refused_once_that_is_applied() {
     let replica = group.start(1);
     assert_eq!(
         outcome(replica.propose("panic")),
-        Err(ProposeError::Unknown)
+        Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     let entry = failure(&replica);
     let Position { index, term } = entry.position;
@@ -254,7 +256,10 @@ fn a_retry_in_a_session_is_told_of_the_skip_and_stops_nobody() {
     let propose = |replica: &Replica<Journal>, command: &'static str, once| {
         response(replica.propose_with(command, ProposeOptions::new().once(once)))
     };
-    assert_eq!(propose(&replica, "panic", bad), Err(ProposeError::Unknown));
+    assert_eq!(
+        propose(&replica, "panic", bad),
+        Err(ProposeError::Unknown(UnknownCause::Stopped))
+    );
     group.skip(1, failure(&replica));
     // The second start has the skip from a snapshot.
     for _ in 0..2 {

@@ -55,6 +55,7 @@ impl Log {
         let payload = Bytes::from(vec![7; PAYLOAD_BYTES]);
         let entry = Entry {
             position: Position::new(index, 1),
+            proposal: 0,
             kind: EntryKind::Command,
             time: 0,
             checksum: crc32c::crc32c(&payload),

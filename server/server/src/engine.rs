@@ -11,7 +11,6 @@ use little_raft::members::Membership;
 use little_raft::status::{State, StatusWatch};
 use little_raft::{MemberChange, ProposeOptions, Replica, Status as ReplicaStatus};
 use prost::Message;
-use tokio::time::timeout;
 use tonic::Status;
 
 use crate::command::command::Kind;
@@ -35,11 +34,9 @@ const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 /// Time that a change of members waits for an earlier change, and for a leader.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time that the leader gets to answer a question. It may be lost with a connection, and is then asked again.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time until the same question is asked again, if the leader can't answer it yet.
 const ASK_INTERVAL: Duration = Duration::from_millis(50);
-/// Time after which a question ends without an answer.
+/// Time after which it is not asked again.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The replica, as the API uses it.
@@ -146,21 +143,15 @@ impl Engine {
         let (count, begun) = (ids.len(), Instant::now());
         let question = Bytes::from(LeaseQuestion { ids, keeps_alive }.encode_to_vec());
         loop {
-            let asked = timeout(ANSWER_TIMEOUT, self.replica.ask_leader(question.clone())).await;
-            let status = match asked {
-                Ok(Ok(answer)) => {
-                    let times = LeaseAnswer::decode(answer).unwrap_or_default().times;
-                    let is_decided = !times.iter().any(|time| time.is_ending);
-                    if times.len() == count && is_decided {
-                        return Ok(times);
-                    }
-                    timed_out()
-                }
-                Ok(Err(error)) => not_read(error),
-                Err(_) => timed_out(),
-            };
+            let answer = self.replica.ask_leader(question.clone()).await;
+            let times = LeaseAnswer::decode(answer.map_err(not_read)?)
+                .unwrap_or_default()
+                .times;
+            if times.len() == count && !times.iter().any(|time| time.is_ending) {
+                return Ok(times);
+            }
             if begun.elapsed() > LEADER_TIMEOUT {
-                return Err(status);
+                return Err(timed_out());
             }
             tokio::time::sleep(ASK_INTERVAL).await;
         }
@@ -329,7 +320,6 @@ pub fn not_proposed(error: ProposeError) -> Status {
         ProposeError::Busy(_) => too_many_requests(),
         ProposeError::DiskFull => log_full(),
         ProposeError::TooLarge { .. } => refused(Refusal::TooLarge),
-        ProposeError::NotApplied => Status::unavailable("etcdserver: leader changed"),
         ProposeError::Stopped => stopped(),
         _ => timed_out(),
     }

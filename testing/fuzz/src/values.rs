@@ -10,8 +10,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Base, Change, Codec, Conditions, Entry, EntryKind, HardState, Identity, Member, Membership,
-    Message, Position, Proposal, Refusal, ReplicaId, Role, Timing,
+    Base, Change, Codec, Entry, EntryKind, HardState, Identity, Member, Membership, Message,
+    Position, Proposal, Refusal, ReplicaId, Role, Timing,
 };
 
 const LIST_MAX: usize = 4;
@@ -184,6 +184,7 @@ pub fn entry_at(u: &mut Unstructured<'_>, position: Position) -> Result<Entry> {
     let payload = content(u, kind, false)?;
     Ok(Entry {
         position,
+        proposal: number(u)?,
         kind,
         time: number(u)?,
         checksum: checksum(u, &payload)?,
@@ -212,27 +213,21 @@ pub fn proposal(u: &mut Unstructured<'_>) -> Result<Proposal> {
         kind,
         checksum: checksum(u, &payload)?,
         payload,
-        conditions: conditions(u)?,
-    })
-}
-
-fn conditions(u: &mut Unstructured<'_>) -> Result<Conditions> {
-    Ok(Conditions {
-        leader_term: optional(u, number)?,
+        after: number(u)?,
         members_version: optional(u, number)?,
-        index_max: optional(u, number)?,
     })
 }
 
 fn refusal(u: &mut Unstructured<'_>) -> Result<Refusal> {
-    let today = conditions(u)?;
+    let number = number(u)?;
     Ok(u.choose(&[
         Refusal::NoLeader,
         Refusal::Transferring,
         Refusal::Busy,
         Refusal::DiskFull,
-        Refusal::Condition(today),
-        Refusal::Unknown,
+        Refusal::OtherVersion(number),
+        Refusal::Gap(number),
+        Refusal::ProposerInUse,
         Refusal::Witness,
     ])?
     .clone())
@@ -328,16 +323,10 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             outcome: snapshot_outcome(u)?,
         }),
         6 => Body::Forward(Forward {
-            sequence: number(u)?,
+            number: number(u)?,
             proposal: proposal(u)?,
         }),
-        7 => Body::ForwardReply(
-            number(u)?,
-            match u.arbitrary()? {
-                true => Ok(position(u)?),
-                false => Err(refusal(u)?),
-            },
-        ),
+        7 => Body::ForwardRefused(number(u)?, refusal(u)?),
         8 => Body::ReadIndex(number(u)?),
         9 => Body::ReadIndexReply {
             number: number(u)?,

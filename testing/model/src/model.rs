@@ -235,11 +235,13 @@ impl State {
     }
 
     fn propose(&mut self, id: ReplicaId, proposal: Proposal) {
-        let input = Input::Propose {
-            ticket: 0,
-            proposal,
-        };
-        self.step(id, |it| it.step(input));
+        // The count rises, because what is left only falls.
+        let count = u64::from(u8::MAX - self.left.proposals - self.left.changes);
+        let number = |boot: u64| (((id.0 << 8) + boot) << 32) + count;
+        self.step(id, |it| {
+            let number = number(it.boot);
+            it.step(Input::Propose { number, proposal })
+        });
     }
 }
 

@@ -31,7 +31,8 @@ pub(crate) struct Replica {
     /// The time of its clock, in nanoseconds.
     pub(crate) clock: u64,
     pub(crate) durable: Disk,
-    writes: VecDeque<Write>,
+    /// Each with the reply that leaves after its flush.
+    writes: VecDeque<(Write, Option<Box<Message>>)>,
     /// The log with all writes, flushed or not.
     pub(crate) logical: Disk,
     machine: Machine,
@@ -112,7 +113,7 @@ impl Replica {
         effects.reads.extend(served);
         if let Some(write) = outputs.write {
             self.logical.keep(&write);
-            self.writes.push_back(write);
+            self.writes.push_back((write, outputs.acknowledgement));
         }
         let mut inputs = Vec::new();
         effects.messages.extend(self.snapshots());
@@ -175,10 +176,12 @@ impl Replica {
     }
 
     pub(crate) fn flush(&mut self) -> Option<Effects> {
-        let write = self.writes.pop_front()?;
+        let (write, reply) = self.writes.pop_front()?;
         self.durable.keep(&write);
         let number = write.number;
-        Some(self.step(Input::Flushed(number)))
+        let mut effects = self.step(Input::Flushed(number));
+ effects.messages.splice(..0, reply.map(|it| *it));
+ Some(effects)
     }
 
     /// Saves a snapshot of the applied state and compacts the log up to there.
@@ -214,7 +217,8 @@ impl Replica {
         self.raft.fingerprint(&mut hasher);
         (&self.durable, self.boot).hash(&mut hasher);
         (&self.machine, &self.saved, &self.served).hash(&mut hasher);
-        for write in &self.writes {
+        for (write, reply) in &self.writes {
+ reply.hash(&mut hasher);
             (write.number, write.hard_state).hash(&mut hasher);
             (&write.base, &write.entries).hash(&mut hasher);
         }

@@ -10,8 +10,8 @@ codec_enum! {
     EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Commands = 3, Session = 4, Digest = 5, Wake = 6, Skip = 7 }
     Role as "member role" { Voter = 0, Learner = 1 }
     Refusal as "refusal" {
-        NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, Condition(today) = 4, Change(error) = 5, Unknown = 6,
-        Witness = 7,
+        NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, OtherVersion(version) = 4, Change(error) = 5, Gap(last) = 6,
+        Witness = 7, ProposerInUse = 8,
     }
     Change as "change" {
         Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
@@ -30,7 +30,6 @@ codec_struct! {
     Member { id, incarnation, address, role, next_role, promote_when_caught_up, replaces, priority, witness }
     Membership { version, members, timing }
     Timing { heartbeat, election }
-    Conditions { leader_term, members_version, index_max }
     Identity { cluster, replica, incarnation, boot, founders }
     HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to }
     Base { position, membership, terms }
@@ -45,7 +44,8 @@ impl Codec for Entry {
         self.time.encode_as(format, out);
         if format == Format::Wire {
             self.checksum.encode(out);
-            0u32.encode(out); // The length of extensions. There are none yet, and decoding skips them.
+            8u32.encode(out); // The length of the extensions. The proposal is the only one so far.
+            self.proposal.encode(out);
         }
         self.payload
             .encode_as(self.kind.payload_format(format), out);
@@ -56,12 +56,13 @@ impl Codec for Entry {
             return Err(DecodeError::Unknown("entry flags", flags.into()));
         }
         let time = u64::decode_as(format, input)?;
-        let (checksum, _extensions) = match format {
+        let (checksum, mut extensions) = match format {
             Format::Wire => <(u32, Bytes)>::decode(input)?,
             Format::Record => (0, Bytes::new()),
         };
         Ok(Self {
             position,
+            proposal: u64::decode(&mut extensions).unwrap_or(0),
             kind,
             time,
             checksum,
@@ -83,7 +84,7 @@ impl Codec for Proposal {
         checksum.encode_as(format, out);
         self.payload
             .encode_as(self.kind.payload_format(format), out);
-        self.conditions.encode_as(format, out);
+        (self.after, self.members_version).encode_as(format, out);
     }
     fn decode_as(format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
         let kind = EntryKind::decode(input)?;
@@ -91,7 +92,8 @@ impl Codec for Proposal {
             kind,
             checksum: Codec::decode_as(format, input)?,
             payload: Codec::decode_as(kind.payload_format(format), input)?,
-            conditions: Codec::decode_as(format, input)?,
+            after: Codec::decode_as(format, input)?,
+            members_version: Codec::decode_as(format, input)?,
         })
     }
 }
@@ -116,7 +118,9 @@ codec_struct! {
     }
     Now { monotonic, wall }
     Question { from, number, term, index, time, question }
-    Outputs { messages, write, install, apply, proposed, reads, questions, answers, fetch, pieces, snapshot_replies, events }
+    Outputs {
+        messages, write, acknowledgement, install, apply, refused, reads, questions, answers, fetch, pieces, snapshot_replies, events
+    }
     Write { number, hard_state, base, entries }
     Fetch { to, first, last, bytes_max }
 }
@@ -124,8 +128,8 @@ codec_struct! {
 codec_enum! {
     State as "state" { Follower = 0, PreCandidate = 1, Candidate = 2, Leader = 3 }
     Input as "input" {
-        Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { ticket, proposal } = 3, Read(ticket) = 4,
-        Ask(ticket, question) = 5, Answer(question, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
+        Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { number, proposal } = 3, Read(ticket) = 4,
+        Ask(number, question) = 5, Answer(question, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
         Fetched(to, entries) = 9, SetTiming(timing) = 10, Compact(index) = 11, SnapshotStored(base) = 12,
         Accepting(accepting) = 13, TransferLeadership(to) = 14
     }

@@ -10,6 +10,7 @@ use crate::random::Random;
 fn entry(index: u64, term: u64, bytes: usize) -> Entry {
     Entry {
         position: Position::new(index, term),
+        proposal: 0,
         kind: EntryKind::Command,
         time: 0,
         checksum: 0,

@@ -7,6 +7,7 @@ use crate::{EntryKind, Position};
 fn runs_of(lengths: &[u64]) -> Runs {
     let entry = |index| Entry {
         position: Position::new(index, 1),
+        proposal: 0,
         kind: EntryKind::Noop,
         time: 0,
         checksum: 0,

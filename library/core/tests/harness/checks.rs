@@ -70,7 +70,8 @@ impl World {
             }
             Body::AppendEntriesReply(reply) => match reply.outcome {
                 AppendOutcome::Matched(index) => {
-                    disk.hard_state.term >= message.term && disk.last().index >= index
+                    // The leader of a later term may have replaced the entries in the same flush.
+                    (disk.hard_state.term, disk.last().index) >= (message.term, index)
                 }
                 AppendOutcome::Heartbeat => disk.hard_state.term >= message.term,
                 AppendOutcome::Rejected { .. } => true,

@@ -8,7 +8,7 @@
 //! state 2 [term=..] [log=..] [committed=..] [vote=..]    replica 2 starts with this state instead
 //! elect 1 [by 2 3]             1 is elected; only these voters get its messages
 //!
-//! propose 1 "x" [bytes=300] [term=2] [expecting=2] [upto=9]     with conditions on term, membership version and index
+//! propose 1 "x" [bytes=300] [after=w] [proposer=7]     only behind the proposal "w"; with this proposer in its number
 //! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5 timing:10ms:100ms [expecting=2]
 //! ask 1 "x"                    asks the leader; `answer 1` lets its state machine answer the first question
 //! read 1 r                     transfer 1 [to 2]           compact 1 5                 unreachable 1 2
@@ -46,9 +46,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::message::Class;
-use little_raft_core::{
-    Change, Conditions, Input, Message, Position, Proposal, ReplicaId, State, Timing,
-};
+use little_raft_core::{Change, Input, Message, Position, Proposal, ReplicaId, State, Timing};
 
 use super::parse::{Words, altered, change, number, start, time};
 use super::words;
@@ -221,30 +219,35 @@ impl World {
         let ticket = self.ticket(&format!("{text:?}"));
         let length = words.number("bytes").unwrap_or_default() as usize;
         let payload = Bytes::from(format!("{text:.<length$}"));
-        let conditions = Conditions {
-            leader_term: words.number("term"),
-            members_version: words.number("expecting"),
-            index_max: words.number("upto"),
+        let ticket_of = |text| {
+            self.tickets
+                .iter()
+                .position(|it| *it == format!("{text:?}"))
         };
+        let after = words.option("after").and_then(ticket_of);
         let proposal = Proposal {
-            conditions,
+            after: after.map_or(0, |ticket| self.number(words, ticket as u64)),
             ..Proposal::command(0, payload)
         };
-        self.step(words.id(1), Input::Propose { ticket, proposal });
+        let number = self.number(words, ticket);
+        self.step(words.id(1), Input::Propose { number, proposal });
+    }
+
+    /// Returns the number of a proposal. Each replica has a proposer of its own for each of its starts.
+    fn number(&self, words: &Words<'_>, ticket: u64) -> u64 {
+        let own = self.machines[&words.id(1)].proposer();
+        (words.number("proposer").unwrap_or(own) << 32) + ticket + 1
     }
 
     fn change(&mut self, words: &Words<'_>) {
         let changes: Vec<Change> = words.words[2..].iter().map(|word| change(word)).collect();
         let ticket = self.ticket(&words.words[2..].join(" "));
-        let conditions = Conditions {
-            members_version: words.number("expecting"),
-            ..Conditions::default()
-        };
         let proposal = Proposal {
-            conditions,
+            members_version: words.number("expecting"),
             ..Proposal::changes(&changes)
         };
-        self.step(words.id(1), Input::Propose { ticket, proposal });
+        let number = self.number(words, ticket);
+        self.step(words.id(1), Input::Propose { number, proposal });
     }
 
     fn take(&mut self, words: &Words<'_>) -> Vec<Message> {

@@ -92,7 +92,9 @@ impl World {
         let machine = self.machine(words.id(1));
         let mut disk = machine.disk.clone();
         set_disk(&mut disk, words);
+        let starts = machine.starts;
         *machine = Machine::new(machine.config.clone(), disk);
+        machine.starts += starts;
         self.in_voice(Voice::Nothing, |world| world.drain(words.id(1)));
     }
 

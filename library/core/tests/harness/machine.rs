@@ -88,8 +88,12 @@ pub struct Machine {
     pub raft: Option<Raft>,
     pub clock: u64,
     pub disk: Disk,
-    /// Writes that are not flushed.
-    pub writes: VecDeque<Write>,
+    /// Writes that are not flushed, each with the reply that leaves after its flush.
+    pub writes: VecDeque<(Write, Option<Box<Message>>)>,
+    /// The newest of those replies whose write is flushed.
+    pub acknowledgement: Option<Box<Message>>,
+    /// How often it was started, also on other disks.
+    pub starts: u64,
     pub is_disk_hung: bool,
     /// Whether the outputs after the next input are not taken.
     pub is_held: bool,
@@ -113,6 +117,8 @@ impl Machine {
             clock: 0,
             disk,
             writes: VecDeque::new(),
+            acknowledgement: None,
+            starts: 0,
             is_disk_hung: false,
             is_held: false,
             is_log_unreadable: false,
@@ -132,6 +138,12 @@ impl Machine {
         let raft = raft.expect("a timing that works");
         self.shown_committed = raft.committed();
         self.raft = Some(raft);
+        self.starts += 1;
+    }
+
+    /// Returns the proposer of its present start.
+    pub fn proposer(&self) -> u64 {
+        (self.config.id.0 << 16) + ((self.config.incarnation % 256) << 8) + self.starts
     }
 
     pub fn crash(&mut self) {
@@ -181,17 +193,20 @@ impl Machine {
     /// Returns the disk after all writes.
     pub fn disk_to_be(&self) -> Disk {
         let mut disk = self.disk.clone();
-        self.writes.iter().for_each(|w| disk.keep(w.clone()));
+        self.writes
+            .iter()
+            .for_each(|(write, _)| disk.keep(write.clone()));
         disk
     }
 
     pub fn flush(&mut self, count: usize) {
         for _ in 0..count {
-            let Some(write) = self.writes.pop_front() else {
+            let Some((write, reply)) = self.writes.pop_front() else {
                 return;
             };
             let number = write.number;
             self.disk.keep(write);
+            self.acknowledgement = reply.or(self.acknowledgement.take());
             self.step(Input::Flushed(number));
         }
     }

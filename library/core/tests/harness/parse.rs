@@ -128,6 +128,7 @@ pub fn position(word: &str) -> Position {
 pub fn entry(index: u64, term: u64) -> Entry {
     Entry {
         position: Position::new(index, term),
+        proposal: 0,
         kind: EntryKind::Command,
         time: index,
         checksum: 0,

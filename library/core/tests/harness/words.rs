@@ -2,8 +2,8 @@
 
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 use little_raft_core::{
-    Campaign, Entry, EntryKind, Event, Membership, Message, Position, Role, State, VoteRefusal,
-    Write,
+    Campaign, Entry, EntryKind, Event, Membership, Message, Position, Refusal, Role, State,
+    VoteRefusal, Write,
 };
 
 use super::world::Rounds;
@@ -112,10 +112,7 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
             "Forward a change of members".into()
         }
         Body::Forward(forward) => format!("Forward {}", payload(&forward.proposal.payload)),
-        Body::ForwardReply(_, outcome) => match outcome {
-            Ok(position) => format!("Forward ok at {position}"),
-            Err(refusal) => format!("Forward refused: {refusal:?}"),
-        },
+        Body::ForwardRefused(_, reason) => format!("Forward refused: {}", refusal(reason)),
         Body::Removed(version) => format!("Removed since version {version}"),
         Body::LaterStart(_) => "LaterStart".into(),
         Body::ReadIndex(_) => "ReadIndex".into(),
@@ -196,6 +193,14 @@ pub fn event(event: &Event) -> String {
         Event::Outnumbered => "takes a higher start number".into(),
         Event::LostEntries(id, at) => format!("notices that {id} has lost entries up to {at}"),
         Event::Ignored(from, reason) => format!("ignores {from}: {reason:?}"),
+        other => format!("{other:?}"),
+    }
+}
+
+/// The number of a proposal means nothing to a reader.
+pub fn refusal(refusal: &Refusal) -> String {
+    match refusal {
+        Refusal::Gap(_) => "Gap".into(),
         other => format!("{other:?}"),
     }
 }

@@ -143,6 +143,9 @@ impl World {
     }
 
     fn drain_once(&mut self, id: u64) -> bool {
+        if let Some(reply) = self.machine(id).acknowledgement.take() {
+            self.send(*reply);
+        }
         let before = self.machine(id).disk_to_be().hard_state;
         let outputs = self.machine(id).outputs();
         let mut inputs = Vec::new();
@@ -158,20 +161,31 @@ impl World {
                 _ => self.say(line),
             }
         }
+        let mut proposed = Vec::new();
         if let Some(write) = outputs.write {
+            let proposer = self.machine(id).proposer();
+            let own = write
+                .entries
+                .iter()
+                .filter(|it| it.proposal >> 32 == proposer);
+            proposed.extend(own.map(|it| (it.proposal, Ok(it.position))));
             let known = (before.term, before.vote.map(|vote| vote.0));
             self.say_detail(format!("{id} disk   {}", words::write(&write, known)));
-            self.machine(id).writes.push_back(write);
+            self.machine(id)
+                .writes
+                .push_back((write, outputs.acknowledgement));
         }
         for message in outputs.messages {
             self.send(*message);
         }
-        for (ticket, answer) in outputs.proposed {
-            let what = self.tickets[ticket as usize].clone();
+        let refused = outputs.refused.into_iter();
+        proposed.extend(refused.map(|(number, refusal)| (number, Err(refusal))));
+        for (number, answer) in proposed {
+            let what = self.tickets[number as u32 as usize - 1].clone();
             self.film_event(id, sentences::proposed(&what, &answer));
             self.say_answer(match answer {
                 Ok(position) => format!("{id} proposed {what} at {position}"),
-                Err(refusal) => format!("{id} proposed {what}: {refusal:?}"),
+                Err(refusal) => format!("{id} proposed {what}: {}", words::refusal(&refusal)),
             });
         }
         for (ticket, answer) in outputs.reads {

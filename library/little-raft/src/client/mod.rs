@@ -2,6 +2,7 @@
 
 mod connections;
 mod members;
+mod own_session;
 mod request;
 mod serving;
 
@@ -13,11 +14,11 @@ use little_raft_core::{Codec, Membership};
 use little_raft_net::Tls;
 
 use self::connections::Connections;
+use self::own_session::OwnSession;
 use self::request::{Failure, Request};
 pub(crate) use self::serving::answer;
 use crate::error::ClientError;
 use crate::members::MemberChange;
-use crate::own_session::OwnSession;
 use crate::proposal::{Command, Committed};
 use crate::session::{Once, Session};
 

@@ -11,7 +11,6 @@ use crate::members::MemberChange;
 use crate::proposal::ProposeOptions;
 use crate::replica::Replica;
 use crate::state_machine::StateMachine;
-use crate::until_known::is_final;
 
 type Reply = Result<Bytes, Failure>;
 
@@ -67,7 +66,8 @@ fn serve<M: StateMachine>(
         }
         Request::Ask(question) => {
             let asked = replica()?.ask_leader(question);
-            asked.wait().map_err(Failure::from)
+            let answer = asked.wait_timeout(time).unwrap_or(Err(ReadError::NoLeader));
+            answer.map_err(Failure::from)
         }
         Request::Members => members(replica, time)?.map(|members| members.to_bytes()),
         Request::Change { changes, version } => {
@@ -118,9 +118,12 @@ impl From<ProposeError> for Failure {
         let text = error.to_string();
         match error {
             ProposeError::SessionExpired { .. } => Self::SessionExpired,
-            ProposeError::Stopped => Self::NotNow(text),
-            error if error.is_unknown() => Self::Unknown(text),
-            error if is_final(&error) => Self::Refused(text),
+            ProposeError::Unknown(_) => Self::Unknown(text),
+            // Another attempt would end in the same way.
+            ProposeError::TooLarge { .. }
+            | ProposeError::Settled { .. }
+            | ProposeError::Skipped
+            | ProposeError::NoSessions => Self::Refused(text),
             _ => Self::NotNow(text),
         }
     }

@@ -7,10 +7,10 @@ use std::time::Duration;
 pub struct EngineConfig {
     /// How long a proposal or a read may take, if nothing else was said.
     pub timeout: Duration,
-    /// How many proposals may wait for a leader.
-    pub parked_count_max: usize,
-    /// How many bytes of them.
-    pub parked_bytes_max: usize,
+    /// A number from the system's randomness, another at each start. The numbers of proposals are made from it.
+    pub random: u32,
+    /// How many bytes of proposals may wait until they are committed.
+    pub proposals_bytes_max: usize,
     /// How many reads may be open at once.
     pub reads_count_max: usize,
     /// How many entries a durable machine leaves in the log, for followers that lag.
@@ -31,8 +31,8 @@ impl Default for EngineConfig {
     fn default() -> Self {
         Self {
             timeout: Duration::from_secs(5),
-            parked_count_max: 1 << 16,
-            parked_bytes_max: 64 << 20,
+            random: 0,
+            proposals_bytes_max: 64 << 20,
             reads_count_max: 1 << 16,
             tail_entries: 10_000,
             tail_bytes: 64 << 20,

@@ -1,24 +1,21 @@
-//! The algorithm, joined to those who wait for its answers.
+//! The algorithm, joined to those who wait for its answers. This page is all that a replica does; the files beside it have the details.
 
-mod comparing;
-mod moving;
+mod duties;
+mod setup;
 mod snapshots;
-mod waking;
+mod users;
 
-use std::convert::Infallible;
 use std::mem;
-use std::time::Duration;
 
-use bytes::Bytes;
 use little_raft_core::message::Body;
 use little_raft_core::{
-    Apply, Codec, Config, ConfigError, EntryKind, IgnoreReason, Membership, Message, Now, Position,
-    Raft, Refusal, ReplicaId, Restored, State,
+    self as core, Apply, Codec, EntryKind, IgnoreReason, Message, Now, Position, ReplicaId, Write,
 };
 
-use self::waking::Alarm;
+use self::duties::Duties;
 use crate::engine::config::EngineConfig;
 use crate::engine::inputs::{Input, TransferRequest};
+use crate::engine::log_writer::LogWork;
 use crate::engine::machine::applier::{Applied, ApplyWork, Batch};
 use crate::engine::machine::digests::DigestCommand;
 use crate::engine::machine::group_clock::GroupClock;
@@ -31,135 +28,68 @@ use crate::engine::snapshots::files::FileWork;
 use crate::engine::snapshots::snapshot_sender::SnapshotSender;
 use crate::engine::waiting::changes::Changes;
 use crate::engine::waiting::deadlines::Deadlines;
-use crate::engine::waiting::ended::EndedWaits;
-use crate::engine::waiting::parked::Parked;
-use crate::engine::waiting::proposals::{Proposal, Proposals};
+use crate::engine::waiting::numbers::Numbers;
+use crate::engine::waiting::proposals::Proposals;
 use crate::engine::waiting::questions::Questions;
-use crate::engine::waiting::reads::{ReadTask, Reads};
-use crate::error::{Bound, ProposeError, ReadError, Refused, TransferError};
+use crate::engine::waiting::reads::Reads;
+use crate::error::Refused;
 use crate::event::explain;
-use crate::pending::{Answer, Paused};
 use crate::state_machine::StateMachine;
-
-/// How long a refused proposal waits before the algorithm is asked again, in nanoseconds, if the leader stays the same.
-const RETRY: u64 = 20_000_000;
 
 /// The algorithm and those who wait for it. The module's documentation says how to run one.
 pub struct Engine<M: StateMachine> {
     raft: Recorded,
     clock: GroupClock,
     config: EngineConfig,
+
+    // The users who wait, and the deadlines of all of them.
     proposals: Proposals<M::Response>,
     reads: Reads<M>,
     questions: Questions,
-    /// Proposals that wait for a leader.
-    parked: Parked<M::Response>,
-    /// The algorithm is not asked about parked proposals and reads before this time, unless the leader changes.
-    retry_at: u64,
-    /// The leader at the last look.
-    leader: Option<ReplicaId>,
-    /// Waits that end at times of their own.
-    deadlines: Deadlines,
-    transfers: Vec<TransferRequest>,
-    /// They end with the engine at the latest.
-    pauses: Vec<Answer<Infallible, Paused>>,
     changes: Changes,
-    moves: Moves,
-    /// When this leader has the next digests taken; `u64::MAX` for a follower, or if the machine has none.
-    digest_at: u64,
+    transfers: Vec<TransferRequest>,
+    deadlines: Deadlines,
+    /// Numbers for all but users' commands: for questions, changes of members, and the library's own entries.
+    numbers: Numbers,
+
+    /// The term and its leader at the last look.
+    leadership: (u64, Option<ReplicaId>),
+    /// Set while this replica leads.
+    duties: Option<Duties>,
+    /// The last replica that refused this one, as long as there is no leader.
+    refused: Option<Refused>,
+    /// The last index that the applier was given, and its last report.
+    applying: u64,
+    applied: Applied,
     has_digests: bool,
-    /// Whether the digests taken last leave anything to compare.
-    is_comparison_due: bool,
-    /// Whether a member has come back since then. Its state is compared even if nothing was applied.
-    has_member_back: bool,
-    alarm: Alarm,
+
+    moves: Moves,
     compaction: Compaction,
     snapshot_sender: SnapshotSender,
     news: News,
-    /// The last replica that refused this one, as long as there is no leader.
-    refused: Option<Refused>,
     outputs: Outputs<M>,
 }
 
 impl<M: StateMachine> Engine<M> {
-    /// An engine that goes on from `restored`, with a machine that has applied up to `applied`, and snapshots at the
-    /// indices `saved` (oldest first).
-    ///
-    /// # Errors
-    /// When the algorithm refuses the configuration.
-    pub fn new(
-        config: Config,
-        engine: EngineConfig,
-        restored: Restored,
-        applied: u64,
-        saved: impl IntoIterator<Item = u64>,
-        now: Now,
-    ) -> Result<Self, ConfigError> {
-        let base = restored.base.position.index;
-        let compaction = Compaction::new(engine, &restored, applied, saved);
-        let newest = restored.tail.last().map_or(0, |entry| entry.time);
-        let snapshot_sender = SnapshotSender::new(config.boot, engine.snapshot_rate);
-        let mut raft = Raft::new(config, restored, now)?;
-        if applied > base {
-            raft.step(now, little_raft_core::Input::Applied(applied));
-        }
-        Ok(Self {
-            clock: GroupClock::new(now, newest),
-            config: engine,
-            proposals: Proposals::new(applied),
-            reads: Reads::default(),
-            questions: Questions::default(),
-            parked: Parked::new(),
-            retry_at: 0,
-            leader: None,
-            deadlines: Deadlines::default(),
-            transfers: Vec::new(),
-            pauses: Vec::new(),
-            changes: Changes::default(),
-            moves: Moves::default(),
-            digest_at: u64::MAX,
-            has_digests: false,
-            is_comparison_due: false,
-            has_member_back: false,
-            alarm: Alarm::default(),
-            compaction,
-            snapshot_sender,
-            news: News::new(engine.is_observed, raft.membership().version),
-            raft: Recorded::new(raft),
-            refused: None,
-            outputs: Outputs::default(),
-        })
-    }
-
-    /// The state machine has digests to be compared.
-    pub fn compare_digests(&mut self) {
-        self.has_digests = true;
-    }
-
     /// Takes in one thing that happened. Any number of inputs may be given before the
     /// [outputs](Self::take_outputs) are taken: what they have in common is then done once.
     pub fn step(&mut self, now: Now, input: Input<M>) {
         let now = self.clock.tick(now);
         match input {
-            Input::Propose(proposal) => self.propose(now, proposal),
-            Input::Read(task) => self.read(now, task),
+            Input::Propose(submission) => self.propose(now, submission),
+            Input::Read(task) => self.read(now, None, task),
+            Input::ReadAtLeast(index, task) => self.read(now, Some(index), task),
             Input::Ask(question, answer) => self.ask_leader(now, question, answer),
-            Input::ReadAtLeast(index, task) => self.read_at_least(now, index, task),
-            Input::ChangeMembers(change) => self.changes.add(now, *change),
+            Input::ChangeMembers(change) => self.change_members(now, *change),
             Input::TransferLeadership(request) => self.transfer_leadership(now, request),
-            Input::Pause(time, answer) => {
-                self.deadlines.add(after(now, time), answer.limit());
-                self.pauses.retain(Answer::is_awaited);
-                self.pauses.push(answer);
-            }
             Input::Applied(applied) => self.applied(now, applied),
             Input::SnapshotSaved(base) => self.snapshot_saved(now, base),
             Input::PieceStored(piece) => self.piece_stored(now, piece),
             Input::Reading(to, reading) => self.handle_reading(now, to, reading),
             Input::Found(id, address) => self.moves.found(now, &self.raft, id, address),
             Input::Refused(refused) => self.refused(refused),
-            Input::Skip(command) => self.propose_unheard(now, EntryKind::Skip, command.to_bytes()),
-            Input::Raft(little_raft_core::Input::Message(message)) => self.message(now, message),
+            Input::Skip(command) => self.propose_own(now, EntryKind::Skip, command.to_bytes()),
+            Input::Raft(core::Input::Message(message)) => self.message(now, message),
             Input::Raft(input) => {
                 self.news.look_at_input(&input);
                 self.raft.step(now, input);
@@ -173,15 +103,11 @@ impl<M: StateMachine> Engine<M> {
             return;
         }
         let now = self.clock.tick(now);
-        self.raft.step(now, little_raft_core::Input::Wake);
-        self.expire(now.monotonic);
-        if self.digest_at <= now.monotonic {
-            self.schedule_digest(now);
-            if mem::take(&mut self.has_member_back) || self.is_comparison_due {
-                self.propose_digest(now, DigestCommand::Take);
-            }
+        self.raft.step(now, core::Input::Wake);
+        if self.questions.repeat_at() <= now.monotonic {
+            self.questions.repeat(now, &mut self.raft);
         }
-        self.wake_machine(now);
+        self.do_duties(now);
         if self.moves.deadline(&self.raft) <= now.monotonic {
             self.record_moves(now);
         }
@@ -190,23 +116,14 @@ impl<M: StateMachine> Engine<M> {
 
     /// When something is [due](Self::wake), on the monotonic clock; `u64::MAX` for never.
     pub fn deadline(&self) -> u64 {
-        let has_leader = self.leader.is_some();
-        let retry = match has_leader && self.has_parked() {
-            true => self.retry_at,
-            false => u64::MAX,
-        };
         let deadlines = [
             self.raft.deadline(),
-            retry,
-            self.parked.deadline(),
-            self.proposals.deadline(),
             self.deadlines.earliest(),
-            self.reads.deadline(),
-            self.questions.deadline(),
-            self.changes.deadline(has_leader),
+            self.proposals.send_at(&self.raft),
+            self.changes.send_at(&self.raft),
+            self.questions.repeat_at(),
+            self.duties_due(),
             self.moves.deadline(&self.raft),
-            self.digest_at,
-            self.alarm_due(),
             self.snapshot_sender.deadline(),
         ];
         deadlines.into_iter().min().unwrap_or(u64::MAX)
@@ -216,76 +133,93 @@ impl<M: StateMachine> Engine<M> {
     pub fn take_outputs(&mut self, now: Now) -> Outputs<M> {
         let now = self.clock.tick(now);
         self.notice_leader(now);
-        let proposals = &mut self.proposals;
-        self.changes
-            .propose(now, &mut self.raft, || proposals.next_ticket());
-        self.ask_about_parked(now);
-        self.drain_raft(now);
+        self.proposals
+            .send(now, &mut self.raft, &mut self.outputs.ended);
+        self.changes.send(now, &mut self.raft, &mut self.numbers);
+        self.reads.send(now, &mut self.raft);
+        self.pass_on_outputs(now);
         self.changes.look(now, &self.raft, &mut self.outputs.ended);
         // Last, so that a wait whose outcome has just become known ends with that.
-        if self.deadlines.earliest() <= now.monotonic {
-            self.expire(now.monotonic);
-            let ended = &mut self.outputs.ended;
-            self.deadlines.expire(now.monotonic, ended);
-        }
-        let applied = self.proposals.applied_index();
-        self.outputs.events = self.news.take(now, &self.raft, applied);
+        self.expire(now);
+        self.outputs.events = self.news.take(now, &self.raft, self.applied.index);
         self.outputs.record = self.raft.take_record(now);
         mem::take(&mut self.outputs)
     }
 
-    /// Begins to record what the algorithm is told.
-    pub fn record(&mut self, now: Now) {
-        self.raft.record(self.clock.tick(now));
-    }
-
-    /// Begins another record a little later, because a part of this one was lost.
-    pub fn lose_record(&mut self, now: Now) {
-        self.raft.lose_record(now);
-    }
-
-    /// The algorithm, to look at.
-    pub fn raft(&self) -> &Raft {
-        &self.raft
-    }
-
-    /// How far the group's time is ahead of the monotonic clock, in nanoseconds.
-    pub fn time_ahead(&self) -> u64 {
-        self.clock.ahead()
-    }
-
-    /// The last replica that refused this one, as long as there is no leader.
-    pub fn refused_by(&self) -> Option<&Refused> {
-        self.refused.as_ref()
-    }
-
-    /// The group's members.
-    pub fn membership(&self) -> &Membership {
-        self.raft.membership()
-    }
-
-    /// How many operations have not ended.
-    pub fn open(&self) -> usize {
-        let (proposals, reads) = (self.proposals.open() + self.parked.len(), self.reads.open());
-        proposals + reads + self.questions.open() + self.changes.len()
-    }
-
-    /// The end: gives all waits that can be ended as far as rule 9 allows. Proposals in the log end as unknown when the
-    /// engine is dropped.
-    pub fn stop(&mut self, is_removed: bool) -> EndedWaits {
-        let mut ended = mem::take(&mut self.outputs.ended);
-        for proposal in self.parked.take() {
-            ended.add(|| proposal.waiter.fail(ProposeError::Stopped));
+    /// Passes on what the algorithm asks for, and answers those whom its answers concern.
+    fn pass_on_outputs(&mut self, now: Now) {
+        let raft = self.raft.outputs(now);
+        self.outputs.messages.extend(raft.messages);
+        let files = raft.fetch.into_iter().map(FileWork::Fetch);
+        let pieces = raft.pieces.into_iter();
+        let pieces = pieces.map(|(from, piece)| FileWork::Piece(from, piece));
+        self.outputs.files = files.chain(pieces).collect();
+        self.send_snapshots(now, raft.snapshot_replies);
+        raft.events.into_iter().for_each(|it| self.event(now, it));
+        for (number, refusal) in raft.refused {
+            self.proposal_refused(now, number, refusal);
         }
-        self.reads.fail_all(ReadError::Stopped, &mut ended);
-        self.changes.stop(&self.raft, is_removed, &mut ended);
-        self.snapshot_sender.stop();
-        ended
+        // In this order: an entry is in the log before it is committed, and a snapshot comes before the entries behind it.
+        if let Some(write) = raft.write {
+            self.write(write, raft.acknowledgement);
+        }
+        if let Some(base) = raft.install {
+            self.install(base);
+        }
+        self.apply(raft.apply);
+        for (ticket, index) in raft.reads {
+            self.read_answered(ticket, index);
+        }
+        for (number, answer) in raft.answers {
+            self.questions
+                .answered(number, answer, &mut self.outputs.ended);
+        }
+        raft.questions
+            .into_iter()
+            .for_each(|it| self.questions.add(it));
+        let ready = self.reads.ready(self.applying).map(ApplyWork::Read);
+        self.outputs.apply.extend(ready);
+        let ready = self.questions.ready(self.applying).map(ApplyWork::Question);
+        self.outputs.apply.extend(ready);
     }
 
-    fn refused(&mut self, refused: Refused) {
-        if self.raft.leader().is_none() {
-            self.refused = Some(refused);
+    /// Gives new entries to the log writer. Those of this replica's own proposals are among them.
+    fn write(&mut self, write: Write, acknowledgement: Option<Box<Message>>) {
+        for entry in write.entries.iter() {
+            self.proposals.appended(entry);
+            self.changes.appended(entry);
+        }
+        self.outputs.write = Some(LogWork {
+            write,
+            acknowledgement,
+        });
+    }
+
+    /// Gives committed entries to the applier, with those who wait for them.
+    fn apply(&mut self, apply: Apply) {
+        let Some(last) = apply.last() else { return };
+        assert!(last > self.applying, "entry {last} is applied twice");
+        self.applying = last;
+        let last = Position::new(last, self.raft.term_at(last).unwrap_or(0));
+        let waiters = self.proposals.committed(last, &self.raft);
+        self.outputs
+            .apply
+            .push(ApplyWork::Batch(Batch { apply, waiters }));
+    }
+
+    fn applied(&mut self, now: Now, applied: Applied) {
+        self.applied = applied;
+        self.compaction.applied(applied.index, applied.bytes);
+        self.compaction.free_bytes = applied.free_bytes;
+        self.compaction.skipped = applied.skipped;
+        if let Some(taken) = applied.taken {
+            let command = DigestCommand::Taken(self.raft.config().id, taken);
+            self.propose_own(now, EntryKind::Digest, command.to_bytes());
+        }
+        self.raft.step(now, core::Input::Applied(applied.index));
+        if let Some(durable) = applied.durable {
+            self.compaction.stored(durable);
+            self.compact(now);
         }
     }
 
@@ -296,8 +230,7 @@ impl<M: StateMachine> Engine<M> {
             _ => None,
         };
         self.news.look_at_message(now, &self.raft, &message);
-        let input = little_raft_core::Input::Message(message);
-        self.raft.step(now, input);
+        self.raft.step(now, core::Input::Message(message));
         // Only now is it known whether the sender leads.
         let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(time) = time.filter(|_| is_leaders) {
@@ -305,312 +238,35 @@ impl<M: StateMachine> Engine<M> {
         }
     }
 
-    fn propose(&mut self, now: Now, mut proposal: Proposal<M::Response>) {
-        let timeout = proposal.within.unwrap_or(self.config.timeout);
-        proposal.deadline = after(now, timeout);
-        self.deadlines
-            .add(proposal.deadline, proposal.waiter.limit());
-        if self.raft.leader().is_none() || !self.parked.is_empty() {
-            self.park(proposal);
-        } else {
-            self.ask(now, proposal);
-        }
-    }
-
-    /// The algorithm answers each ticket once, in its outputs.
-    fn ask(&mut self, now: Now, proposal: Proposal<M::Response>) {
-        self.news.taken_in(now, proposal.given_at);
-        let ticket = self.proposals.next_ticket();
-        let proposed = little_raft_core::Proposal {
-            kind: proposal.kind,
-            checksum: proposal.checksum,
-            payload: proposal.payload.clone(),
-            conditions: proposal.conditions,
-        };
-        self.proposals.ask(ticket, proposal);
-        let input = little_raft_core::Input::Propose {
-            ticket,
-            proposal: proposed,
-        };
-        self.raft.step(now, input);
-    }
-
-    fn park(&mut self, proposal: Proposal<M::Response>) {
-        match self.parked.check_room(&proposal, &self.config) {
-            Ok(()) => self.parked.add(proposal),
-            Err(bound) => {
-                let ended = &mut self.outputs.ended;
-                ended.add(move || proposal.waiter.fail(ProposeError::Busy(bound)));
+    fn event(&mut self, now: Now, event: core::Event) {
+        match event {
+            core::Event::Matches(_) => self.compare_soon(now),
+            core::Event::Ignored(by, reason @ IgnoreReason::RecipientIncarnation) => {
+                let reason = explain(reason).into();
+                self.refused(Refused { by, reason });
             }
+            _ => {}
         }
+        self.outputs.stop = self.outputs.stop.take().or(reason_to_stop(&event));
+        self.news.look_at_event(event);
     }
 
-    /// The wait ends when another replica leads, or after two election timeouts: one to catch up, one to be elected.
-    fn transfer_leadership(&mut self, now: Now, request: TransferRequest) {
-        let leader = self.raft.leader();
-        if leader != Some(self.raft.config().id) {
-            let outcome = Err(TransferError::NotLeader { leader });
-            return self.outputs.ended.add(move || request.answer.send(outcome));
+    fn refused(&mut self, refused: Refused) {
+        if self.raft.leader().is_none() {
+            self.refused = Some(refused);
         }
-        let end = after(now, 2 * self.raft.config().timing.election);
-        self.deadlines.add(end, request.answer.limit());
-        let input = little_raft_core::Input::TransferLeadership(request.to);
-        self.raft.step(now, input);
-        self.transfers.retain(|it| it.answer.is_awaited());
-        self.transfers.push(request);
-        self.end_transfers();
-    }
-
-    /// Answers those whose successor leads.
-    fn end_transfers(&mut self) {
-        let us = self.raft.config().id;
-        let Some(leader) = self.raft.leader() else {
-            return;
-        };
-        let is_done = |it: &TransferRequest| it.to.map_or(leader != us, |to| to == leader);
-        let (done, open) = mem::take(&mut self.transfers)
-            .into_iter()
-            .partition(is_done);
-        self.transfers = open;
-        let done: Vec<TransferRequest> = done;
-        for request in done {
-            let ended = &mut self.outputs.ended;
-            ended.add(move || request.answer.send(Ok(leader)));
-        }
-    }
-
-    fn read(&mut self, now: Now, task: Box<dyn ReadTask<M>>) {
-        let Some((deadline, task)) = self.admit_read(now, task) else {
-            return;
-        };
-        if self.raft.leader().is_none() || self.reads.has_parked() {
-            self.reads.park(deadline, task);
-        } else {
-            self.ask_read(now, deadline, task);
-        }
-    }
-
-    fn read_at_least(&mut self, now: Now, index: u64, task: Box<dyn ReadTask<M>>) {
-        let Some((deadline, task)) = self.admit_read(now, task) else {
-            return;
-        };
-        self.reads.await_index(index, deadline, task);
-        let is_follower = self.raft.leader().is_some() && self.raft.state() != State::Leader;
-        if is_follower && index > self.raft.committed() {
-            // With a read index, the leader tells what is committed before its next heartbeat. No read waits for this one.
-            let ticket = self.proposals.next_ticket();
-            self.raft.step(now, little_raft_core::Input::Read(ticket));
-        }
-    }
-
-    /// Gives the task back with its deadline, unless too many reads are open.
-    fn admit_read(
-        &mut self,
-        now: Now,
-        task: Box<dyn ReadTask<M>>,
-    ) -> Option<(u64, Box<dyn ReadTask<M>>)> {
-        let count_max = self.config.reads_count_max;
-        if self.reads.open() < count_max {
-            let deadline = after(now, self.config.timeout);
-            // It also holds while the state machine is busy and the read is out of our hands.
-            if let Some(limit) = task.limit() {
-                self.deadlines.add(deadline, limit);
-            }
-            return Some((deadline, task));
-        }
-        let error = ReadError::Busy(Bound::Count(count_max));
-        self.outputs.ended.add(move || task.fail(error));
-        None
-    }
-
-    fn ask_read(&mut self, now: Now, deadline: u64, task: Box<dyn ReadTask<M>>) {
-        let ticket = self.proposals.next_ticket();
-        self.raft.step(now, little_raft_core::Input::Read(ticket));
-        self.reads.ask(ticket, deadline, task);
-    }
-
-    fn ask_leader(&mut self, now: Now, question: Bytes, answer: Answer<Bytes, ReadError>) {
-        let ticket = self.proposals.next_ticket();
-        let deadline = after(now, self.config.timeout);
-        self.questions.ask(ticket, deadline, answer);
-        let input = little_raft_core::Input::Ask(ticket, question);
-        self.raft.step(now, input);
     }
 
     /// Starts what depends on who leads, if that has changed.
     fn notice_leader(&mut self, now: Now) {
-        let leader = self.raft.leader();
-        if leader != self.leader {
-            self.leader = leader;
+        let (term, leader) = (self.raft.term(), self.raft.leader());
+        if mem::replace(&mut self.leadership, (term, leader)) != (term, leader) {
             self.refused.take_if(|_| leader.is_some());
-            self.retry_at = 0;
-            self.schedule_digest(now);
+            let leads = leader == Some(self.raft.config().id);
+            self.duties = leads.then(|| self.begin_duties(now));
+            self.proposals.leader_changed();
+            self.questions.repeat(now, &mut self.raft);
             self.end_transfers();
         }
     }
-
-    /// Asks the algorithm about what is parked, once a leader is known.
-    fn ask_about_parked(&mut self, now: Now) {
-        if self.leader.is_none() || !self.has_parked() || now.monotonic < self.retry_at {
-            return;
-        }
-        self.retry_at = now.monotonic.saturating_add(RETRY);
-        for proposal in self.parked.take() {
-            self.ask(now, proposal);
-        }
-        while let Some((deadline, task)) = self.reads.unpark() {
-            self.ask_read(now, deadline, task);
-        }
-    }
-
-    fn has_parked(&self) -> bool {
-        !self.parked.is_empty() || self.reads.has_parked()
-    }
-
-    /// Ends the waits whose time is over, as far as the reason is known here.
-    fn expire(&mut self, now: u64) {
-        let applied = self.proposals.applied_index();
-        let ended = &mut self.outputs.ended;
-        self.proposals.expire(now, ended);
-        let refused = self.refused.as_ref();
-        self.reads.expire(now, applied, refused, ended);
-        let no_leader = ReadError::no_leader(refused);
-        self.questions.expire(now, &no_leader, ended);
-        if self.parked.deadline() > now {
-            return;
-        }
-        for proposal in self.parked.take() {
-            if proposal.deadline <= now {
-                let error = ProposeError::no_leader(self.refused.as_ref());
-                let ended = &mut self.outputs.ended;
-                ended.add(move || proposal.waiter.fail(error));
-            } else {
-                self.park(proposal);
-            }
-        }
-    }
-
-    fn applied(&mut self, now: Now, applied: Applied<M::Response>) {
-        let index = applied.index;
-        self.compaction.applied(index, applied.bytes);
-        self.compaction.free_bytes = applied.free_bytes;
-        self.compaction.skipped = applied.skipped;
-        self.is_comparison_due = applied.is_comparison_due;
-        self.alarm.at = applied.wake_at;
-        if let Some(taken) = applied.taken {
-            let us = self.raft.config().id;
-            self.propose_digest(now, DigestCommand::Taken(us, taken));
-        }
-        if let Some(durable) = applied.durable {
-            self.compaction.stored(durable);
-        }
-        let is_durable_known = applied.durable.is_some();
-        self.proposals.applied(applied, &mut self.outputs.ended);
-        let input = little_raft_core::Input::Applied(index);
-        self.raft.step(now, input);
-        if is_durable_known {
-            self.compact(now);
-        }
-    }
-
-    /// Passes on what the algorithm asks for, and answers those whom its answers concern.
-    fn drain_raft(&mut self, now: Now) {
-        let raft = self.raft.outputs(now);
-        self.outputs.messages.extend(raft.messages);
-        self.outputs.write = raft.write;
-        let files = raft.fetch.into_iter().map(FileWork::Fetch);
-        let pieces = raft.pieces.into_iter();
-        let pieces = pieces.map(|(from, piece)| FileWork::Piece(from, piece));
-        self.outputs.files = files.chain(pieces).collect();
-        self.send_snapshots(now, raft.snapshot_replies);
-        for event in raft.events {
-            if let little_raft_core::Event::Matches(_) = event {
-                self.compare_soon(now);
-            }
-            if let little_raft_core::Event::Ignored(
-                by,
-                reason @ IgnoreReason::RecipientIncarnation,
-            ) = event
-            {
-                let reason = explain(reason).into();
-                self.refused(Refused { by, reason });
-            }
-            self.outputs.stop = self.outputs.stop.take().or(reason_to_stop(&event));
-            self.news.look_at_event(event);
-        }
-        // Positions before entries: who waits for an entry goes to the applier with it.
-        for (ticket, answer) in raft.proposed {
-            self.proposal_answered(now, ticket, answer);
-        }
-        if let Some(base) = raft.install {
-            self.install(base);
-        }
-        self.apply(raft.apply);
-        for (ticket, answer) in raft.reads {
-            self.reads.answered(ticket, answer.ok());
-        }
-        for (ticket, answer) in raft.answers {
-            let ended = &mut self.outputs.ended;
-            self.questions.end(ticket, Ok(answer), ended);
-        }
-        for question in raft.questions {
-            self.questions.add(question);
-        }
-        let applying = self.proposals.applying();
-        let ready = self.reads.ready(applying).map(ApplyWork::Read);
-        self.outputs.apply.extend(ready);
-        let ready = self.questions.ready(applying).map(ApplyWork::Question);
-        self.outputs.apply.extend(ready);
-    }
-
-    fn proposal_answered(&mut self, now: Now, ticket: u64, answer: Result<Position, Refusal>) {
-        let ended = &mut self.outputs.ended;
-        if let Err(refusal) = &answer {
-            let bytes_max = self.raft.config().uncommitted_bytes_max;
-            let error = ReadError::refused(refusal, bytes_max);
-            if self.questions.end(ticket, Err(error), ended) {
-                return;
-            }
-        }
-        let Some(proposal) = self.proposals.answered(ticket) else {
-            return self
-                .changes
-                .answered(now, (ticket, answer), &self.raft, ended);
-        };
-        match answer {
-            Ok(position) => self.proposals.place(position, proposal.waiter, ended),
-            Err(Refusal::NoLeader | Refusal::Transferring) if proposal.deadline > now.monotonic => {
-                self.retry_at = self.retry_at.max(now.monotonic.saturating_add(RETRY));
-                self.park(proposal);
-            }
-            Err(Refusal::NoLeader | Refusal::Transferring) => {
-                let error = ProposeError::no_leader(self.refused.as_ref());
-                ended.add(move || proposal.waiter.fail(error));
-            }
-            Err(refusal) => {
-                let bytes_max = self.raft.config().uncommitted_bytes_max;
-                let error = ProposeError::refused(refusal, proposal.conditions, bytes_max);
-                ended.add(move || proposal.waiter.fail(error));
-            }
-        }
-    }
-
-    /// Gives committed entries to the applier, with those who wait for them.
-    fn apply(&mut self, apply: Apply) {
-        let Some(last) = apply.last() else { return };
-        let term = self.raft.term_at(last).unwrap_or(0);
-        let last = Position::new(last, term);
-        let batch = Batch {
-            waiters: self.proposals.commit(last, &mut self.outputs.ended),
-            keep: self.proposals.keep_for(),
-            apply,
-        };
-        self.outputs.apply.push(ApplyWork::Batch(batch));
-    }
-}
-
-/// The time so long after `now`, on the monotonic clock.
-fn after(now: Now, duration: Duration) -> u64 {
-    let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-    now.monotonic.saturating_add(nanos)
 }

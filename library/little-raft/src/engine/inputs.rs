@@ -1,8 +1,5 @@
 //! The inputs of an engine.
 
-use std::convert::Infallible;
-use std::time::Duration;
-
 use bytes::Bytes;
 use little_raft_core::{Base, Message, ReplicaId};
 
@@ -11,16 +8,16 @@ use crate::engine::machine::skips::SkipCommand;
 use crate::engine::snapshots::files::StoredPiece;
 use crate::engine::snapshots::snapshot_sender::Reading;
 use crate::engine::waiting::changes::ChangeRequest;
-use crate::engine::waiting::proposals::Proposal;
 use crate::engine::waiting::reads::ReadTask;
+use crate::engine::waiting::submission::Submission;
 use crate::error::{ReadError, Refused, TransferError};
-use crate::pending::{Answer, Paused};
+use crate::pending::Answer;
 use crate::state_machine::StateMachine;
 
 /// One thing that happened to a replica.
 pub enum Input<M: StateMachine> {
     /// A user proposes.
-    Propose(Proposal<M::Response>),
+    Propose(Submission<M::Response>),
     /// A user reads.
     Read(Box<dyn ReadTask<M>>),
     /// A user asks the leader's state machine.
@@ -31,10 +28,8 @@ pub enum Input<M: StateMachine> {
     ChangeMembers(Box<ChangeRequest>),
     /// A user transfers leadership.
     TransferLeadership(TransferRequest),
-    /// This wait ends after this time.
-    Pause(Duration, Answer<Infallible, Paused>),
     /// The applier has done a piece of work.
-    Applied(Applied<M::Response>),
+    Applied(Applied),
     /// A snapshot was saved, or could not be.
     SnapshotSaved(Option<Base>),
     /// A piece of a received snapshot was stored, or could not be.

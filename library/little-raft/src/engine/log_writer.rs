@@ -1,15 +1,25 @@
 //! Group commit: all writes that have queued up become durable with one append.
 
-use little_raft_core::{Input, Write};
+use little_raft_core::{Input, Message, Write};
 
 use crate::error::StorageError;
 use crate::storage::Storage;
 
+/// A write, and the reply to the leader that may leave once it is durable (rule 1).
+#[derive(Debug)]
+pub struct LogWork {
+    /// The write.
+    pub write: Write,
+    /// The reply. Only a follower has one.
+    pub acknowledgement: Option<Box<Message>>,
+}
+
 /// Owns the storage's appending end.
 pub struct LogWriter {
     storage: Box<dyn Storage>,
-    /// Writes that found no room, in order.
+    /// The writes that are not durable yet, in order, and the newest reply to them. It says all that earlier ones say.
     unwritten: Vec<Write>,
+    acknowledgement: Option<Box<Message>>,
     low: bool,
 }
 
@@ -18,6 +28,8 @@ pub struct LogWriter {
 pub struct LogOutcome {
     /// The last write that is durable now.
     pub flushed: Option<u64>,
+    /// Send this at once. The leader waits for it, and the algorithm need not see the flush first.
+    pub acknowledgement: Option<Box<Message>>,
     /// Whether there is room, if that has changed.
     pub accepting: Option<bool>,
     /// Whether to run again after a while, also with nothing new: the storage is full, or nearly so.
@@ -43,34 +55,31 @@ impl LogWriter {
         Self {
             storage,
             unwritten: Vec::new(),
+            acknowledgement: None,
             low: false,
         }
     }
 
-    /// Makes `writes` durable, after what is still unwritten. Reports exactly what was in this append.
+    /// Makes the writes durable, after what is still unwritten. Reports exactly what was in this append.
     ///
     /// # Errors
     /// If a write or a flush failed. The replica must stop then (rule 2), and the writer must not be used again. A full
     /// storage is no error: nothing was written, and it is tried again.
-    #[inline]
-    pub fn run(&mut self, writes: &[Write]) -> Result<LogOutcome, StorageError> {
-        let is_behind = !self.unwritten.is_empty();
-        if is_behind {
-            self.unwritten.extend_from_slice(writes);
+    pub fn run(
+        &mut self,
+        works: impl IntoIterator<Item = LogWork>,
+    ) -> Result<LogOutcome, StorageError> {
+        for work in works {
+            self.unwritten.push(work.write);
+            self.acknowledgement = work.acknowledgement.or(self.acknowledgement.take());
         }
-        let all = if is_behind { &self.unwritten } else { writes };
-        match self.storage.append(all) {
+        match self.storage.append(&self.unwritten) {
             Ok(space) => {
-                let last = all.last().map(|write| write.number);
+                let last = self.unwritten.last().map(|write| write.number);
                 self.unwritten.clear();
                 Ok(self.report(last, space.low))
             }
-            Err(StorageError::NoSpace(_)) => {
-                if !is_behind {
-                    self.unwritten = writes.to_vec();
-                }
-                Ok(self.report(None, true))
-            }
+            Err(StorageError::NoSpace(_)) => Ok(self.report(None, true)),
             Err(fatal) => Err(fatal),
         }
     }
@@ -87,6 +96,7 @@ impl LogWriter {
         let changed = std::mem::replace(&mut self.low, low) != low;
         LogOutcome {
             flushed,
+            acknowledgement: self.acknowledgement.take_if(|_| flushed.is_some()),
             accepting: changed.then_some(!low),
             retry: low,
         }
@@ -130,12 +140,16 @@ mod tests {
         }
     }
 
-    fn write(number: u64) -> Write {
-        Write {
+    fn write(number: u64) -> LogWork {
+        let write = Write {
             number,
             hard_state: HardState::default(),
             base: None,
             entries: [].into(),
+        };
+        LogWork {
+            write,
+            acknowledgement: Some(crate::engine::tests::heartbeat().into()),
         }
     }
 
@@ -146,19 +160,18 @@ mod tests {
         let mut log = LogWriter::new(Box::new(disk.clone()));
         disk.full.store(true, Ordering::SeqCst);
         for number in [1, 2] {
-            let outcome = log
-                .run(&[write(number)])
-                .expect("a full disk is no failure");
+            let outcome = log.run([write(number)]).expect("a full disk is no failure");
             assert!(outcome.retry);
             assert_eq!(outcome.flushed, None);
+            assert_eq!(outcome.acknowledgement, None, "rule 1");
         }
         disk.full.store(false, Ordering::SeqCst);
-        let outcome = log.run(&[write(3)]).expect("there is room");
-        assert!(!outcome.retry);
+        let outcome = log.run([write(3)]).expect("there is room");
+        assert!(!outcome.retry && outcome.acknowledgement.is_some());
         let mut inputs = Vec::new();
         outcome.tell(|input| inputs.push(input));
         assert_eq!(inputs, [Input::Accepting(true), Input::Flushed(3)]);
-        log.run(&[write(4)]).expect("there still is");
+        log.run([write(4)]).expect("there still is");
         assert_eq!(*disk.written.lock().expect("no panic"), [1, 2, 3, 4]);
     }
 }

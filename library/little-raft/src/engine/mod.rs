@@ -26,11 +26,15 @@ mod starting;
 pub(crate) mod tests;
 mod waiting;
 
+use std::time::Duration;
+
+use little_raft_core::Now;
+
 pub use config::EngineConfig;
 pub use engine::Engine;
 pub use inputs::{Input, TransferRequest};
 pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
-pub use log_writer::{LogOutcome, LogWriter};
+pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
     Applied, Applier, ApplierConfig, ApplyWork, Batch, Done, Job, SourceWanted,
 };
@@ -48,11 +52,20 @@ pub use snapshots::source::{Label, PieceReader, Source};
 #[cfg(feature = "wal")]
 pub(crate) use starting::recovery::newest_membership;
 pub use starting::start::{Begun, Opening};
-pub use waiting::changes::{ChangeRequest, Changes};
+pub use waiting::changes::ChangeRequest;
 pub use waiting::ended::EndedWaits;
 pub use waiting::outcome::{Ended, Outcome, Waiter};
-pub use waiting::proposals::{Proposal, Proposals};
-pub use waiting::reads::{ReadTask, Reads};
+pub use waiting::reads::ReadTask;
+pub use waiting::submission::Submission;
 
-pub use crate::pending::{Abandoned, Answer};
+pub use crate::pending::{Abandoned, Answer, Wait};
 pub use crate::storage::save;
+
+/// How long a refused proposal waits before it is sent to the same leader again.
+const RETRY: Duration = Duration::from_millis(20);
+
+/// Returns the time so long after `now`, on the monotonic clock.
+fn after(now: Now, duration: Duration) -> u64 {
+    let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+    now.monotonic.saturating_add(nanos)
+}

@@ -1,7 +1,8 @@
 //! The outputs of an engine.
 
-use little_raft_core::{Message, Write};
+use little_raft_core::Message;
 
+use crate::engine::log_writer::LogWork;
 use crate::engine::machine::applier::ApplyWork;
 use crate::engine::recorded::Recording;
 use crate::engine::snapshots::files::FileWork;
@@ -16,7 +17,7 @@ pub struct Outputs<M: StateMachine> {
     /// Messages to send.
     pub messages: Vec<Box<Message>>,
     /// A write for the log writer. Once it is flushed, the algorithm gets an input that says so.
-    pub write: Option<Write>,
+    pub write: Option<LogWork>,
     /// Work for the applier.
     pub apply: Vec<ApplyWork<M>>,
     /// Work on files for replicas that lag.

@@ -5,7 +5,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::channel;
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
@@ -20,10 +20,12 @@ use little_raft_core::{
 
 use super::*;
 use crate::builtin::MemoryStorage;
-use crate::error::{Bound, ProposeError, ReadError, StopReason};
-use crate::pending::Answer;
+use crate::error::{Bound, ProposeError, ReadError, StopReason, UnknownCause};
+use crate::pending::{Answer, Pending};
 use crate::state_machine::StateMachine;
 use crate::storage::Storage;
+
+mod proposals;
 
 pub(crate) struct Nothing;
 
@@ -53,7 +55,7 @@ fn replicated(membership: Membership) -> Replicated<Nothing> {
     Replicated::new(Nothing, at, Sessions::default(), 1)
 }
 
-/// At most one read may be open.
+/// At most one read and 4,000 bytes of proposals may be open.
 pub(crate) fn engine(election: Duration) -> Engine<Nothing> {
     engine_of(election, 0)
 }
@@ -84,7 +86,7 @@ fn engine_of(election: Duration, applied: u64) -> Engine<Nothing> {
         (restored.hard_state.term, restored.hard_state.committed) = (1, applied);
     }
     let limits = EngineConfig {
-        parked_count_max: 0,
+        proposals_bytes_max: 4_000,
         reads_count_max: 1,
         ..EngineConfig::default()
     };
@@ -94,6 +96,7 @@ fn engine_of(election: Duration, applied: u64) -> Engine<Nothing> {
 fn entry(position: Position) -> Entry {
     Entry {
         position,
+        proposal: 0,
         kind: EntryKind::Command,
         time: 0,
         checksum: crc32c::crc32c(b"what was proposed"),
@@ -111,34 +114,6 @@ fn applier(membership: Membership, storage: &MemoryStorage) -> Applier<Nothing> 
     Applier::new(replicated(membership), limits, reader, snapshots, None)
 }
 
-/// Rule 9: the leader may have appended it. Only its proposer may try it again.
-#[test]
-fn a_forward_without_an_answer_is_unknown_and_not_sent_again() {
-    let forwards = |outputs: &Outputs<Nothing>| {
-        let mut messages = outputs.messages.iter();
-        messages.any(|message| matches!(message.body, Body::Forward(_)))
-    };
-    let mut engine = engine(Duration::from_secs(60));
-    let now = START;
-    engine.step(now, Input::message(heartbeat().into()));
-    let (answer, pending) = Answer::new();
-    let proposal = Proposal::command(bytes::Bytes::new(), answer);
-    engine.step(now, Input::Propose(proposal));
-    assert!(forwards(&engine.take_outputs(now)));
-    let other = Message {
-        from: ReplicaId(3),
-        from_incarnation: 3,
-        term: 2,
-        ..heartbeat()
-    };
-    engine.step(now, Input::message(other.into()));
-    let outputs = engine.take_outputs(now);
-    assert!(!forwards(&outputs), "it may be applied twice");
-    outputs.ended.wake_all();
-    let ended = pending.wait_timeout(Duration::from_secs(20));
-    assert_eq!(ended.expect("it has ended"), Err(ProposeError::Unknown));
-}
-
 /// A leader without a majority never learns what becomes of its log.
 #[test]
 fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
@@ -154,7 +129,7 @@ fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
         (EntryKind::Command, Waiter::Response(command)),
         (EntryKind::Session, Waiter::Session(session)),
     ] {
-        let proposal = Proposal::new(kind, bytes::Bytes::new(), waiter);
+        let proposal = Submission::new(kind, bytes::Bytes::new(), waiter);
         engine.step(now, Input::Propose(proposal));
     }
     engine.take_outputs(now).ended.wake_all();
@@ -168,8 +143,14 @@ fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
     engine.wake(late);
     engine.take_outputs(late).ended.wake_all();
     assert!(applied.is_ready() && registered.is_ready());
-    assert_eq!(applied.wait(), Err(ProposeError::Unknown));
-    assert_eq!(registered.wait(), Err(ProposeError::Unknown));
+    assert_eq!(
+        applied.wait(),
+        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+    );
+    assert_eq!(
+        registered.wait(),
+        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+    );
 }
 
 /// Its own wall clock is an hour ahead of the old leader's.
@@ -190,9 +171,13 @@ fn a_new_leader_goes_on_from_the_time_of_the_one_before() {
     let now = at(engine.deadline());
     lead(&mut engine, now);
     let (answer, _pending) = Answer::new();
-    let proposal = Proposal::command(bytes::Bytes::new(), answer);
+    let proposal = Submission::command(bytes::Bytes::new(), answer);
     engine.step(now, Input::Propose(proposal));
-    let write = engine.take_outputs(now).write.expect("it is appended");
+    let write = engine
+        .take_outputs(now)
+        .write
+        .expect("it is appended")
+        .write;
     let (time, passed) = (write.entries[0].time, now.monotonic - START.monotonic);
     let earliest = 100 * HOUR + passed;
     assert!(
@@ -201,14 +186,11 @@ fn a_new_leader_goes_on_from_the_time_of_the_one_before() {
     );
 }
 
-/// A read that only tells how it failed.
-struct Fails(Sender<ReadError>);
-
-impl ReadTask<Nothing> for Fails {
-    fn run(self: Box<Self>, _: &Nothing, _: u64) {}
-    fn fail(self: Box<Self>, error: ReadError) {
-        let _ = self.0.send(error);
-    }
+/// Returns a read that tells how far the machine was.
+fn read() -> (Box<dyn ReadTask<Nothing>>, Pending<u64, ReadError>) {
+    let (answer, pending) = Answer::new();
+    let look = |_: &Nothing, applied| applied;
+    (Box::new(crate::read::Look { look, answer }), pending)
 }
 
 /// On a slow link a leader needs longer to confirm a read than any fixed time.
@@ -216,8 +198,8 @@ impl ReadTask<Nothing> for Fails {
 fn a_read_is_served_however_late_its_index_comes() {
     let mut engine = engine(Duration::from_secs(60));
     engine.step(START, Input::message(heartbeat().into()));
-    let (sender, failed) = channel();
-    engine.step(START, Input::Read(Box::new(Fails(sender))));
+    let (task, pending) = read();
+    engine.step(START, Input::Read(task));
     let asked = engine.take_outputs(START).messages;
     let number = asked.iter().find_map(|message| match message.body {
         Body::ReadIndex(number) => Some(number),
@@ -237,22 +219,22 @@ fn a_read_is_served_however_late_its_index_comes() {
     };
     engine.step(late, Input::message(reply.into()));
     let mut apply = engine.take_outputs(late).apply.into_iter();
+    assert!(!pending.is_ready());
     assert!(apply.any(|work| matches!(work, ApplyWork::Read(_))));
-    assert_eq!(failed.try_iter().next(), None);
 }
 
 #[test]
 fn reads_beyond_the_bound_are_refused() {
     let mut engine = engine(Duration::from_secs(60));
-    let (sender, failed) = channel();
-    for _ in 0..2 {
-        engine.step(START, Input::Read(Box::new(Fails(sender.clone()))));
-    }
+    let [first, second] = [read(), read()].map(|(task, pending)| {
+        engine.step(START, Input::Read(task));
+        pending
+    });
     engine.take_outputs(START).ended.wake_all();
-    let busy = ReadError::Busy(Bound::Count(1));
-    assert_eq!(failed.try_iter().collect::<Vec<_>>(), [busy]);
+    assert!(second.is_ready() && !first.is_ready());
+    assert_eq!(second.wait(), Err(ReadError::Busy(Bound::Count(1))));
     engine.stop(false).wake_all();
-    assert_eq!(failed.try_iter().collect::<Vec<_>>(), [ReadError::Stopped]);
+    assert_eq!(first.wait(), Err(ReadError::Stopped));
 }
 
 /// Rule 10: if the newer turns out damaged, the older and the log serve.
@@ -270,11 +252,11 @@ fn the_log_is_kept_from_the_older_of_two_snapshots_on() {
 fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Option<u64> {
     let base = Base {
         position: Position::new(index, 1),
-        membership: engine.membership().clone(),
+        membership: engine.raft().membership().clone(),
         ..Base::default()
     };
     engine.step(now, Input::SnapshotSaved(Some(base)));
-    let base = engine.take_outputs(now).write?.base?;
+    let base = engine.take_outputs(now).write?.write.base?;
     Some(base.position.index)
 }
 
@@ -290,21 +272,18 @@ fn a_member_that_comes_back_is_compared_whatever_is_applied_meanwhile() {
     lead(&mut engine, now);
     reply_from_2(&mut engine, now, AppendOutcome::Matched(1));
     engine.take_outputs(now);
-    let applied = crate::engine::Applied {
+    let applied = Applied {
         index: 1,
-        bytes: 0,
-        kept: None,
-        durable: None,
-        free_bytes: None,
-        taken: None,
-        is_comparison_due: false,
-        wake_at: None,
-        skipped: 0,
+        ..Applied::default()
     };
     engine.step(now, Input::Applied(applied));
     let now = seconds_after(now, 1);
     engine.wake(now);
-    let write = engine.take_outputs(now).write.expect("members are bound");
+    let write = engine
+        .take_outputs(now)
+        .write
+        .expect("members are bound")
+        .write;
     let mut kinds = write.entries.iter().map(|entry| entry.kind);
     assert!(kinds.any(|kind| kind == EntryKind::Digest));
 }
@@ -434,7 +413,7 @@ fn lead(engine: &mut Engine<Nothing>, now: Now) {
             }
         }
         if let Some(write) = outputs.write {
-            let flushed = little_raft_core::Input::Flushed(write.number);
+            let flushed = little_raft_core::Input::Flushed(write.write.number);
             engine.step(now, Input::Raft(flushed));
         }
     }
@@ -460,7 +439,6 @@ fn a_command_that_rotted_in_the_log_is_not_applied() {
     let work = ApplyWork::Batch(Batch {
         apply: Apply::Entries(vec![[rotten].into()]),
         waiters: VecDeque::new(),
-        keep: None,
     });
     let ended = applier.run(work).map(|_| ()).expect_err("it is refused");
     assert!(matches!(ended, StopReason::Storage(_)), "{ended}");
@@ -468,27 +446,16 @@ fn a_command_that_rotted_in_the_log_is_not_applied() {
     assert!(text.contains("at 1@1 is not what was proposed"), "{text}");
 }
 
-/// Tells how far the machine was.
-struct Applied(Sender<u64>);
-
-impl ReadTask<Nothing> for Applied {
-    fn run(self: Box<Self>, _: &Nothing, applied: u64) {
-        self.0.send(applied).expect("the test listens");
-    }
-    fn fail(self: Box<Self>, error: ReadError) {
-        panic!("{error}");
-    }
-}
-
 /// The snapshot may hold what the read must see, and nobody installs it any more.
 #[test]
 fn a_read_behind_a_snapshot_is_not_served_at_the_end() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
-    let (tell, told) = channel();
-    let read = || ApplyWork::Read(Box::new(Applied(tell.clone())));
-    let works = [read(), ApplyWork::Install(Base::default()), read()];
+    let [(before, served), (behind, dropped)] = [read(), read()];
+    let install = ApplyWork::Install(Base::default());
+    let works = [ApplyWork::Read(before), install, ApplyWork::Read(behind)];
     applier.finish(works).expect("nothing can fail");
-    assert_eq!(told.try_iter().count(), 1);
+    assert_eq!(served.wait(), Ok(0));
+    assert_eq!(dropped.wait(), Err(ReadError::Stopped));
 }
 
 /// A straggler that reads its log back receives a snapshot, and the log begins after that from then on.
@@ -511,26 +478,27 @@ fn a_snapshot_may_overtake_the_applier() {
     let saved = crate::storage::save(&storage, &base, &mut Whole { sessions, view });
     saved.expect("memory takes it");
     let (answer, pending) = Answer::new();
-    let waiter = (Position::new(2, 1), Waiter::Response(answer));
-    let (sender, reads) = channel();
+    let waiter = (2, Waiter::Response(answer));
+    let (task, seen) = read();
     for work in [
         ApplyWork::Batch(Batch {
             apply: Apply::Stored { first: 1, last: 3 },
             waiters: [waiter].into(),
-            keep: None,
         }),
         ApplyWork::Batch(Batch {
             apply: Apply::Entries(vec![[entry(Position::new(4, 1))].into()]),
             waiters: VecDeque::new(),
-            keep: None,
         }),
-        ApplyWork::Read(Box::new(Applied(sender))),
+        ApplyWork::Read(task),
         ApplyWork::Install(base),
     ] {
         applier.run(work).map(|_| ()).expect("it goes on");
     }
-    assert_eq!(pending.wait(), Err(ProposeError::Unknown));
-    assert_eq!(reads.try_iter().collect::<Vec<_>>(), [9], "not before");
+    assert_eq!(
+        pending.wait(),
+        Err(ProposeError::Unknown(UnknownCause::Snapshot))
+    );
+    assert_eq!(seen.wait(), Ok(9), "not before");
     assert_eq!(applier.applied(), at);
 }
 
@@ -561,8 +529,7 @@ fn whoever_is_answered_finds_its_command_applied_in_the_status() {
     let at = Position::new(1, 1);
     let work = ApplyWork::Batch(Batch {
         apply: Apply::Entries(vec![[entry(at)].into()]),
-        waiters: [(at, Waiter::Response(answer))].into(),
-        keep: None,
+        waiters: [(at.index, Waiter::Response(answer))].into(),
     });
     applier.run(work).map(drop).expect("it is applied");
     assert_eq!(look.seen.load(Ordering::SeqCst), 1);

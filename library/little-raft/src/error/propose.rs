@@ -1,6 +1,5 @@
 //! How a proposal can fail.
 
-use little_raft_core::{Conditions, Refusal};
 use thiserror::Error;
 
 use super::{Bound, Refused};
@@ -21,7 +20,7 @@ pub enum ProposeError {
     /// Too much is waiting. Nothing was proposed; try again later.
     #[error("at most {0} may wait, and more would; nothing was proposed, try again later")]
     Busy(Bound),
-    /// The leader's disk is full. Nothing was proposed; make room, or try again after another replica leads.
+    /// The leader's disk is full, and no other replica can take over. Nothing was proposed; make room.
     #[error("the leader's disk is full; nothing was proposed, make room on it")]
     DiskFull,
     /// The command does not fit into a message.
@@ -32,14 +31,16 @@ pub enum ProposeError {
         /// The largest size allowed.
         bytes_max: usize,
     },
-    /// One of its conditions did not hold when it reached the leader. Nothing was proposed.
-    #[error("{0}; nothing was proposed, look at the state again")]
-    ConditionFailed(FailedCondition),
-    /// Another leader's entry was committed in its place. Propose it again.
+    /// It was proposed [for one term](crate::ProposeOptions::in_term), and the leader has another. It was not applied.
     #[error(
-        "a new leader replaced it before it was committed; it was not applied, propose it again"
+        "the leader's term is {today}, not {wanted}; the command was not applied, look at the state again"
     )]
-    NotApplied,
+    OtherTerm {
+        /// The term that was asked for.
+        wanted: u64,
+        /// The leader's.
+        today: u64,
+    },
     /// The group does not know this session, or has forgotten it because others were used since. This attempt was not
     /// applied; whether an earlier one was can't be told any more.
     #[error(
@@ -79,89 +80,42 @@ pub enum ProposeError {
     /// The replica has stopped. Nothing was proposed.
     #[error("the replica has stopped; nothing was proposed, its status says why")]
     Stopped,
-    /// It may have been applied, or may yet be: the replica stopped, lost touch with the leader, or was overtaken by
-    /// a snapshot before it learned the outcome. Look at the state before proposing it again.
-    #[error("the outcome is unknown: it may have been applied, or may yet be")]
-    Unknown,
+    /// It may have been applied, or may yet be. Look at the state before proposing it again. The loss of a leader is no cause for
+    /// this: the replica then finds the outcome in the log.
+    #[error(
+        "the outcome is unknown, because {0}: the command may have been applied, or may yet be"
+    )]
+    Unknown(UnknownCause),
+}
+
+/// Why a replica can't tell the outcome of a proposal (rule 9).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum UnknownCause {
+    /// The proposal's time was over, and a leader may have it.
+    #[error("its time is over")]
+    TimeLimit,
+    /// The replica was far behind, and got a snapshot in place of the entries that would tell.
+    #[error("a snapshot took the place of the entries")]
+    Snapshot,
+    /// The replica that was asked has stopped.
+    #[error("the replica has stopped")]
+    Stopped,
 }
 
 impl ProposeError {
     /// Whether the command may have been applied in spite of the error.
     pub fn is_unknown(&self) -> bool {
-        matches!(self, Self::Unknown)
+        matches!(self, Self::Unknown(_))
     }
 
     /// The error for a replica without a leader.
     pub(crate) fn no_leader(refused: Option<&Refused>) -> Self {
         refused.cloned().map_or(Self::NoLeader, Self::Refused)
     }
-
-    /// The error for a leader's refusal of a proposal under the conditions `wanted`; `bytes_max` is the limit on uncommitted
-    /// bytes.
-    pub(crate) fn refused(refusal: Refusal, wanted: Conditions, bytes_max: usize) -> Self {
-        match refusal {
-            Refusal::NoLeader | Refusal::Transferring => Self::NoLeader,
-            Refusal::DiskFull => Self::DiskFull,
-            Refusal::Busy => Self::Busy(Bound::Bytes(bytes_max)),
-            Refusal::Condition(today) => Self::ConditionFailed(FailedCondition::of(wanted, today)),
-            // A refusal that this version does not know promises nothing.
-            _ => Self::Unknown,
-        }
-    }
 }
 
 impl Abandoned for ProposeError {
     fn abandoned() -> Self {
-        Self::Unknown
-    }
-}
-
-/// The one of a proposal's [`Conditions`] that did not hold at the leader, and the leader's value instead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum FailedCondition {
-    /// It leads another term.
-    #[error("the leader's term is {today}, not {wanted}")]
-    LeaderTerm {
-        /// The term that was asked for.
-        wanted: u64,
-        /// The leader's.
-        today: u64,
-    },
-    /// The members have changed.
-    #[error("the membership is at version {today}, not {wanted}")]
-    MembersVersion {
-        /// The version that was asked for.
-        wanted: u64,
-        /// The newest.
-        today: u64,
-    },
-    /// The log is longer than it may be.
-    #[error("the next index is {today}, and {wanted} was the last allowed")]
-    IndexMax {
-        /// The greatest index allowed.
-        wanted: u64,
-        /// The one that the command would have had.
-        today: u64,
-    },
-}
-
-impl FailedCondition {
-    /// The first condition in `wanted` that differs from `today`, the conditions that would have held.
-    fn of(wanted: Conditions, today: Conditions) -> Self {
-        let differ = |wanted: Option<u64>, today: Option<u64>| {
-            wanted.zip(today).filter(|(wanted, today)| wanted != today)
-        };
-        if let Some((wanted, today)) = differ(wanted.leader_term, today.leader_term) {
-            Self::LeaderTerm { wanted, today }
-        } else if let Some((wanted, today)) = differ(wanted.members_version, today.members_version)
-        {
-            Self::MembersVersion { wanted, today }
-        } else {
-            Self::IndexMax {
-                wanted: wanted.index_max.unwrap_or_default(),
-                today: today.index_max.unwrap_or_default(),
-            }
-        }
+        Self::Unknown(UnknownCause::Stopped)
     }
 }

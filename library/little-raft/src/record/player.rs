@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 pub use little_raft_core::message::{Body, VoteKind};
-pub use little_raft_core::{Follower, Input, Message, Now, Outputs, Raft};
+pub use little_raft_core::{Follower, Format, Input, Message, Now, Outputs, Raft};
 use thiserror::Error;
 
 pub use crate::engine::Frame;

@@ -408,6 +408,7 @@ fn last(log: &Restored) -> Position {
 pub(crate) fn entry(position: Position, kind: EntryKind, time: u64, payload: Bytes) -> Entry {
     Entry {
         position,
+        proposal: 0,
         kind,
         time,
         checksum: crc32c::crc32c(&payload),

@@ -3,7 +3,7 @@
 //! ```text
 //!   users, cluster ----> inbox ----> raft thread ----> cluster
 //!                          ^          |   |   |
-//!                          |          |   |   +--> log thread    one write, one flush for all that waits
+//!                          |          |   |   +--> log thread    one write, one flush for all that waits; acknowledges it
 //!                          |          |   +------> apply thread  the state machine, and reads of it
 //!                          |          +----------> file thread   old entries and snapshots for replicas that lag
 //!                          |                            |
@@ -27,25 +27,23 @@ mod skipping;
 mod stop;
 mod workers;
 
-use std::convert::Infallible;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Member, Message, ReplicaId, Write};
+use little_raft_core::{Member, Message, ReplicaId};
 
 use self::queue::{Limits, Queue, Refused};
 use self::raft_thread::RaftThread;
 use self::stop::{End, panicked};
 use crate::clock;
 use crate::cluster::{Cluster, Deliver, Inbox};
-use crate::engine::{ApplyWork, Begun, FileWork, Input, ReadTask, Recording};
+use crate::engine::{ApplyWork, Begun, FileWork, Input, LogWork, ReadTask, Recording};
 use crate::error::{self, MembersError, ProposeError, ReadError, SnapshotError, StartError};
 use crate::event::{Event, Observer};
-use crate::pending::{Answer, Paused};
+use crate::pending::Answer;
 use crate::skip::Notes;
 use crate::state_machine::StateMachine;
 use crate::status::{ApplierProgress, Board};
@@ -55,6 +53,9 @@ pub(crate) type RecordKeeper = Box<dyn FnMut(Recording) -> io::Result<()> + Send
 
 /// Answers a request of a program outside of the group. Blocks until then, and gives `None` if the replica is gone.
 type AnswersCallers = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
+
+/// The raft thread sends all messages but one: the log thread acknowledges what it has flushed. Sending doesn't block.
+type SharedCluster = Arc<Mutex<Box<dyn Cluster>>>;
 
 /// How much from outside may wait for the algorithm, and how many stale reads for the state machine.
 const OUTSIDE: Limits = Limits {
@@ -67,7 +68,7 @@ const OUTSIDE: Limits = Limits {
 /// It has no part of the storage. Users keep it after the end, and they may open the storage again by then.
 pub(crate) struct Runtime<M: StateMachine> {
     inbox: Queue<Input<M>>,
-    log: Queue<Write>,
+    log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
     files: Queue<FileWork>,
     record: Queue<Recording>,
@@ -123,9 +124,10 @@ impl<M: StateMachine> Runtime<M> {
         });
         let inbox = Inbox::new(runtime.clone());
         cluster.start(inbox).map_err(StartError::Cluster)?;
-        let raft_thread = RaftThread::new(runtime.clone(), engine, cluster);
+        let cluster = Arc::new(Mutex::new(cluster));
+        let raft_thread = RaftThread::new(runtime.clone(), engine, cluster.clone());
         let started = runtime
-            .spawn("raft-log", |runtime| workers::write_log(runtime, log))
+            .spawn("raft-log", move |it| workers::write_log(it, log, &cluster))
             .and_then(|()| {
                 runtime.spawn("raft-apply", move |it| {
                     workers::apply(it, applier, &snapshots, notes.as_ref())
@@ -169,12 +171,6 @@ impl<M: StateMachine> Runtime<M> {
         if let Err(refused) = self.inbox.offer(input, bytes) {
             refuse(refused);
         }
-    }
-
-    /// Ends the wait after this time. There is always room for it: who has to try again because too much waits must not do so at
-    /// once.
-    pub(crate) fn pause(&self, time: Duration, answer: Answer<Infallible, Paused>) {
-        self.inbox.push(Input::Pause(time, answer));
     }
 
     /// Gives the request for a snapshot to the state machine's thread. If that has ended, dropping the answer says so.
@@ -263,8 +259,6 @@ fn refuse<M: StateMachine>(refused: Refused<Input<M>>) {
         Input::ChangeMembers(change) => change.answer.send(Err(members)),
         // Dropping the request answers that nobody took over.
         Input::TransferLeadership(request) => drop(request),
-        // Dropping the answer ends the pause.
-        Input::Pause(..) => {}
         Input::Applied(_) | Input::SnapshotSaved(_) | Input::PieceStored(_) => {}
         Input::Reading(..) | Input::Found(..) | Input::Refused(_) => {}
         Input::Skip(_) | Input::Raft(_) => {}

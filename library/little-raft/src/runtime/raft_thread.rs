@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use little_raft_core::{Now, Raft, State};
 
-use super::Runtime;
-use super::stop::panicked;
+use super::stop::{lock, panicked};
+use super::{Runtime, SharedCluster};
 use crate::clock;
-use crate::cluster::Cluster;
 use crate::engine::{ApplyWork, Engine, Input, Outputs};
 use crate::error::StopReason;
 use crate::event::Event;
@@ -21,18 +20,14 @@ use crate::state_machine::StateMachine;
 pub(super) struct RaftThread<M: StateMachine> {
     runtime: Arc<Runtime<M>>,
     engine: Engine<M>,
-    cluster: Box<dyn Cluster>,
+    cluster: SharedCluster,
     /// The version of the membership that the cluster knows.
     members_version: u64,
     lateness: Lateness,
 }
 
 impl<M: StateMachine> RaftThread<M> {
-    pub(super) fn new(
-        runtime: Arc<Runtime<M>>,
-        engine: Engine<M>,
-        cluster: Box<dyn Cluster>,
-    ) -> Self {
+    pub(super) fn new(runtime: Arc<Runtime<M>>, engine: Engine<M>, cluster: SharedCluster) -> Self {
         Self {
             runtime,
             engine,
@@ -80,7 +75,7 @@ impl<M: StateMachine> RaftThread<M> {
         self.introduce_members();
         let runtime = &self.runtime;
         for message in outputs.messages {
-            self.cluster.send(message.to, message);
+            lock(&self.cluster).send(message.to, message);
         }
         if let Some(write) = outputs.write {
             runtime.log.push(write);
@@ -119,10 +114,10 @@ impl<M: StateMachine> RaftThread<M> {
 
     /// Tells the cluster who belongs to the group, before anything is sent to a new member.
     fn introduce_members(&mut self) {
-        let membership = self.engine.membership();
+        let membership = self.engine.raft().membership();
         if self.members_version != membership.version {
             self.members_version = membership.version;
-            self.cluster.members_changed(&membership.members);
+            lock(&self.cluster).members_changed(&membership.members);
         }
     }
 

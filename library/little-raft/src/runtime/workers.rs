@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use little_raft_core::Base;
 
-use super::stop::panicked;
-use super::{RecordKeeper, Runtime, skipping};
+use super::stop::{lock, panicked};
+use super::{RecordKeeper, Runtime, SharedCluster, skipping};
 use crate::clock;
 use crate::engine::{
     Applier, ApplyWork, Done, Files, Input, Job, LogWriter, Reading, Recording, Whole,
@@ -28,9 +28,10 @@ const IDLE: Duration = Duration::from_secs(1);
 pub(super) fn write_log<M: StateMachine>(
     runtime: &Runtime<M>,
     mut log: LogWriter,
+    cluster: &SharedCluster,
 ) -> Result<(), StopReason> {
     let mut timeout = Duration::MAX;
-    while let Some(mut writes) = runtime.log.take(timeout) {
+    while let Some(writes) = runtime.log.take(timeout) {
         if writes.is_empty() && timeout == IDLE {
             log.idle()?;
             timeout = Duration::MAX;
@@ -39,16 +40,19 @@ pub(super) fn write_log<M: StateMachine>(
         // Rule 2: a failed write or flush ends this thread, and so the replica (`Runtime::fail`). Only a write that was not
         // begun, because the storage is full, is tried again.
         let begun = clock::monotonic();
-        let outcome = log.run(writes.make_contiguous())?;
+        let mut outcome = log.run(writes)?;
+        let time = Duration::from_nanos(clock::monotonic() - begun);
+        if let Some(reply) = outcome.acknowledgement.take() {
+            lock(cluster).send(reply.to, reply);
+        }
         if outcome.flushed.is_some() {
-            let time = Duration::from_nanos(clock::monotonic() - begun);
             runtime.board.flushed(time);
             runtime.observer.tell(&Event::Flushed(time));
         }
         timeout = if outcome.retry { RETRY_FULL } else { IDLE };
         outcome.tell(|input| runtime.inbox.push(Input::Raft(input)));
     }
-    log.run(runtime.log.drain().make_contiguous())?;
+    log.run(runtime.log.drain())?;
     Ok(())
 }
 

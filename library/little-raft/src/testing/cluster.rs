@@ -120,10 +120,7 @@ fn message(to: u64, number: u64, bytes: usize) -> Message {
         to_incarnation: Some(to),
         boot: 1,
         term: 1,
-        body: Body::Forward(Forward {
-            sequence: number,
-            proposal,
-        }),
+        body: Body::Forward(Forward { number, proposal }),
     }
 }
 
@@ -137,7 +134,7 @@ fn payload(message: &Message) -> Bytes {
 /// Returns the message with this number and length as it was sent.
 fn as_sent(arrived: &Message, to: u64) -> Message {
     let number = match &arrived.body {
-        Body::Forward(forward) => forward.sequence,
+        Body::Forward(forward) => forward.number,
         _ => 0,
     };
     message(to, number, payload(arrived).len())

@@ -73,6 +73,7 @@ fn entry(index: u64, term: u64) -> Entry {
     let payload = Bytes::from(format!("command {index} of term {term}"));
     Entry {
         position: Position::new(index, term),
+        proposal: index,
         kind: EntryKind::Command,
         time: index,
         checksum: crc32c::crc32c(&payload),

@@ -185,6 +185,7 @@ pub fn read(from: u64, to: u64, number: u64) -> Message {
 pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
     let entry = Entry {
         position: Position::new(1, 1),
+        proposal: 0,
         kind: EntryKind::Command,
         time: 0,
         checksum: crc32c::crc32c(&payload),

@@ -36,6 +36,7 @@ pub(super) fn open(disk: &Arc<TestDisk>) -> Result<(Wal, Recovered), OpenError> 
 pub(super) fn entry(index: u64, term: u64, payload: &[u8]) -> Entry {
     Entry {
         position: Position::new(index, term),
+        proposal: 0,
         kind: EntryKind::Command,
         time: index * 1000,
         checksum: crc32c::crc32c(payload),

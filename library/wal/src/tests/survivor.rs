@@ -30,6 +30,7 @@ fn alone() -> Write {
     let payload = Membership::founders([Member::voter(2, "b:2")]).to_bytes();
     let entry = Entry {
         position: Position::new(13, 9),
+        proposal: 0,
         kind: EntryKind::Membership,
         time: 99_000,
         checksum: crc32c::crc32c(&payload),

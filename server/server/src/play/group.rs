@@ -140,11 +140,13 @@ impl Group {
             change = change.max(Change::Election);
         }
         let is_shown = self.details.include(self.time);
-        for message in &outputs.messages {
+        let sent = outputs.messages.iter().map(|it| (it, false));
+        let prepared = outputs.acknowledgement.iter().map(|it| (it, true));
+        for (message, is_prepared) in sent.chain(prepared) {
             if let Some(raft) = self.replicas[at].playback.raft() {
                 self.votes.sent(raft, message);
             }
-            if is_shown && self.messages.sent(self.time, message) {
+            if is_shown && self.messages.sent(self.time, message, is_prepared) {
                 change = change.max(match messages::is_rare(&message.body) {
                     true => Change::Election,
                     false => Change::Log,

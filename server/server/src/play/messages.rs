@@ -3,8 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use little_raft::ReplicaId;
-use little_raft::record::player::{Body, Message, VoteKind};
+use bytes::BytesMut;
+use little_raft::record::player::{Body, Format, Message, VoteKind};
+use little_raft::{Codec, ReplicaId};
 use little_raft_page::frame;
 
 use super::look::millis;
@@ -28,11 +29,13 @@ struct Sent {
     from: ReplicaId,
     to: ReplicaId,
     kind: &'static str,
+    /// Whether it was to leave after a flush. A newer reply may have taken its place.
+    is_prepared: bool,
 }
 
 impl Messages {
-    /// Takes in that a replica has sent this. Returns whether it is shown.
-    pub fn sent(&mut self, time: u64, message: &Message) -> bool {
+    /// Takes in that a replica has sent this, or has prepared it. Returns whether it is shown.
+    pub fn sent(&mut self, time: u64, message: &Message, is_prepared: bool) -> bool {
         let (from, to, kind) = (message.from, message.to, kind(&message.body));
         let last = self.last.entry((from, to, kind)).or_default();
         if !is_rare(&message.body) && time < last.saturating_add(BUSY) {
@@ -45,6 +48,7 @@ impl Messages {
             from,
             to,
             kind,
+            is_prepared,
         });
         true
     }
@@ -63,7 +67,7 @@ impl Messages {
             let arrived = self.arrived.range(same).next().copied();
             if let Some(arrived) = &arrived {
                 self.arrived.remove(arrived);
-            } else if !is_known(sent.to, sent.time) {
+            } else if sent.is_prepared || !is_known(sent.to, sent.time) {
                 continue;
             }
             all.push(frame::Message {
@@ -81,8 +85,11 @@ impl Messages {
 }
 
 fn content(message: &Message) -> u64 {
+    // The sender knows more about its entries than the recipient's record has.
+    let mut recorded = BytesMut::new();
+    message.encode_as(Format::Record, &mut recorded);
     let mut hasher = DefaultHasher::new();
-    message.hash(&mut hasher);
+    recorded.hash(&mut hasher);
     hasher.finish()
 }
 
@@ -113,7 +120,7 @@ fn kind(body: &Body) -> &'static str {
         Body::InstallSnapshotReply(_) => "InstallSnapshot reply",
         Body::BeginLogAfter(_) => "BeginLogAfter",
         Body::Forward(_) => "Forward",
-        Body::ForwardReply(..) => "Forward reply",
+        Body::ForwardRefused(..) => "Forward refused",
         Body::ReadIndex(_) => "ReadIndex",
         Body::ReadIndexReply { .. } => "ReadIndex reply",
         Body::Ask(..) => "Ask",

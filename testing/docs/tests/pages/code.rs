@@ -42,11 +42,15 @@ fn the_page_of_the_wire_says_what_the_code_does() {
     let page = read("library/net/FORMAT.md");
     let sources = [
         "library/core/src/message.rs",
-        "library/core/src/codec.rs",
+        "library/core/src/codec/lists.rs",
         "library/little-raft/src/client/request.rs",
     ];
     for path in sources {
         let code = read(path);
+        let code = code
+            .split("// These types are only in records.")
+            .next()
+            .expect("a first part");
         let structs = code.split("\ncodec_struct! {\n").skip(1);
         let enums = code.split("\ncodec_enum! {\n").skip(1);
         let layouts: Vec<&str> = structs.chain(enums).collect();

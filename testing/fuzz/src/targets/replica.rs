@@ -28,7 +28,7 @@ fn input(u: &mut Unstructured<'_>, replica: &Replica) -> Result<Input> {
     Ok(match u.int_in_range(0..=9)? {
         0 => Input::Wake,
         1 => Input::Propose {
-            ticket: number(u)?,
+            number: number(u)?,
             proposal: proposal(u)?,
         },
         2 => Input::Read(number(u)?),

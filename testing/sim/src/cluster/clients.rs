@@ -1,14 +1,16 @@
 //! The clients: what they ask of replicas, and which answers are right.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
 use little_raft::engine::Answer;
-use little_raft::engine::{Input, Proposal, SessionCommand, Waiter};
-use little_raft::error::{ProposeError, ReadError};
+use little_raft::engine::{Input, SessionCommand, Submission, Waiter};
+use little_raft::error::{ProposeError, ReadError, UnknownCause};
 use little_raft::{Bytes, Committed, Once, Pending, Session, StateMachine};
-use little_raft_core::{Codec, Conditions, EntryKind};
+use little_raft_core::{Codec, EntryKind};
 
+use super::calls::{Call, check_order};
 use super::history::History;
 use super::ledger::SharedLedger;
 use super::probe::{Probe, tagged};
@@ -31,7 +33,8 @@ pub(super) fn sessions_max(random: &mut Random) -> usize {
 pub(super) enum Operation<M: StateMachine> {
     Command {
         tag: u64,
-        conditions: Conditions,
+        /// The only term in which it may be applied.
+        term: Option<u64>,
         pending: Pending<M::Response, ProposeError>,
     },
     Together {
@@ -64,6 +67,10 @@ pub(super) struct Clients<M: StateMachine> {
     pub(super) committed: u64,
     /// Commands that were reported as not applied.
     never: Vec<u64>,
+    /// The commands without a session, by tag.
+    calls: BTreeMap<u64, Call>,
+    /// The calls with an unknown outcome whose cause is not checked yet.
+    pub(super) unknown: Vec<(Call, UnknownCause)>,
     session: Option<Session>,
     /// The number of sessions that the group keeps.
     pub(super) sessions_max: usize,
@@ -80,6 +87,8 @@ pub(super) struct Counts {
     pub(super) applied: u64,
     pub(super) not_applied: u64,
     pub(super) unknown: u64,
+    /// Those of the unknown outcomes that a snapshot has hidden.
+    pub(super) overtaken: u64,
     pub(super) reads: u64,
     pub(super) retries: u64,
 }
@@ -94,6 +103,8 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
             answered: 0,
             committed: 0,
             never: Vec::new(),
+            calls: BTreeMap::new(),
+            unknown: Vec::new(),
             session: None,
             sessions_max,
             again: Vec::new(),
@@ -102,11 +113,11 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         }
     }
 
-    /// Returns the next operation, for any replica. Some commands have these conditions.
+    /// Returns the next operation for the replica that is called.
     pub(super) fn ask(
         &mut self,
         random: &mut Random,
-        conditions: Conditions,
+        call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> Input<Probe<M>> {
         let has_sessions = M::response_codec().is_some();
@@ -114,12 +125,13 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
             0..=1 if random.chance(500) => return self.read_newest(),
             0..=1 if random.chance(300) => self.ask_leader(),
             0..=1 => self.read_by_token(random),
-            2 => self.together(random, workload),
+            2 => self.together(random, call, workload),
             3..=6 if has_sessions => self.once(random, workload),
             _ => {
-                let within = random.chance(200);
-                let within = within.then(|| Duration::from_millis(random.between(1, 500)));
-                self.command(random, conditions, within, workload)
+                let hasty = call.lasting(Duration::from_millis(random.between(1, 500)));
+                let call = if random.chance(200) { hasty } else { call };
+                let term = random.chance(300).then(|| call.term + random.below(2));
+                self.command(random, call, term, workload)
             }
         };
         self.open.push(operation);
@@ -162,13 +174,14 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         (Input::ReadAtLeast(index, task), Operation::Read(read))
     }
 
-    /// Returns a command without conditions or a time limit of its own.
+    /// Returns a command for any term.
     pub(super) fn ask_for_command(
         &mut self,
         random: &mut Random,
+        call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> Input<Probe<M>> {
-        let (event, operation) = self.command(random, Conditions::default(), None, workload);
+        let (event, operation) = self.command(random, call, None, workload);
         self.open.push(operation);
         event
     }
@@ -176,32 +189,31 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
     fn command(
         &mut self,
         random: &mut Random,
-        conditions: Conditions,
-        within: Option<Duration>,
+        call: Call,
+        term: Option<u64>,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> (Input<Probe<M>>, Operation<M>) {
         let (tag, (answer, pending)) = (self.tag(), Answer::new());
-        let mut proposal = Proposal::command(tagged(tag, &workload(random)), answer);
-        (proposal.conditions, proposal.within) = (conditions, within);
-        let operation = Operation::Command {
-            tag,
-            conditions,
-            pending,
-        };
+        let mut proposal = Submission::command(tagged(tag, &workload(random)), answer);
+        (proposal.term, proposal.within) = (term, Some(call.within));
+        self.calls.insert(tag, call);
+        let operation = Operation::Command { tag, term, pending };
         (Input::Propose(proposal), operation)
     }
 
     fn together(
         &mut self,
         random: &mut Random,
+        call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> (Input<Probe<M>>, Operation<M>) {
         let tags: Vec<u64> = (0..random.between(1, 4)).map(|_| self.tag()).collect();
+        self.calls.insert(tags[0], call);
         let commands = tags.iter().map(|tag| tagged(*tag, &workload(random)));
         let commands: Vec<Bytes> = commands.collect();
         let (answer, pending) = Answer::new();
         let waiter = Waiter::Responses(answer);
-        let proposal = Proposal::new(EntryKind::Commands, commands.to_bytes(), waiter);
+        let proposal = Submission::new(EntryKind::Commands, commands.to_bytes(), waiter);
         (
             Input::Propose(proposal),
             Operation::Together { tags, pending },
@@ -219,7 +231,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         let Some(session) = session else {
             let (answer, pending) = Answer::new();
             let payload = SessionCommand::Register.to_bytes();
-            let proposal = Proposal::new(EntryKind::Session, payload, Waiter::Session(answer));
+            let proposal = Submission::new(EntryKind::Session, payload, Waiter::Session(answer));
             return (Input::Propose(proposal), Operation::Register(pending));
         };
         let (tag, once, command) = match self.again.pop() {
@@ -236,7 +248,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         let (answer, pending) = Answer::new();
         let payload = SessionCommand::Once(once, EntryKind::Command, command.clone());
         let waiter = Waiter::Response(answer);
-        let proposal = Proposal::new(EntryKind::Session, payload.to_bytes(), waiter);
+        let proposal = Submission::new(EntryKind::Session, payload.to_bytes(), waiter);
         let operation = Operation::Once {
             tag,
             once,
@@ -261,14 +273,10 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
 
     fn ended(&mut self, operation: Operation<M>) {
         match operation {
-            Operation::Command {
-                tag,
-                conditions,
-                pending,
-            } => match pending.wait() {
+            Operation::Command { tag, term, pending } => match pending.wait() {
                 Ok(response) => {
                     self.applied(tag, &response);
-                    self.check_conditions(tag, conditions);
+                    self.check_term(tag, term);
                 }
                 Err(error) => self.failed(&[tag], error),
             },
@@ -359,28 +367,36 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
             .for_each(|text| ledger.violate("answers", text));
     }
 
-    fn check_conditions(&mut self, tag: u64, conditions: Conditions) {
-        if conditions == Conditions::default() {
-            return;
-        }
-        self.reached.push("the conditions of a command held");
+    fn check_term(&mut self, tag: u64, wanted: Option<u64>) {
         let mut ledger = self.ledger.open();
-        let at = ledger.find(tag).map(|(at, _)| at);
-        if at.is_some_and(|at| !ledger.versions.meet(conditions, at)) {
-            let text = format!("{} was applied under {conditions:?}", ledger.show(tag));
+        let Some((at, _)) = ledger.find(tag) else {
+            return;
+        };
+        if at.term > self.calls[&tag].term {
+            self.reached
+                .push("a command was applied in a later term than its call");
+        }
+        let Some(wanted) = wanted else { return };
+        self.reached.push("the conditions of a command held");
+        if at.term != wanted {
+            let text = format!("{} was for term {wanted} only", ledger.show(tag));
             ledger.violate("conditions", text);
         }
     }
 
     fn failed(&mut self, tags: &[u64], error: ProposeError) {
-        if let ProposeError::ConditionFailed(_) = error {
+        if let ProposeError::OtherTerm { .. } = error {
             self.reached.push("a condition of a command failed");
         }
-        if error.is_unknown() {
-            self.counts.unknown += 1;
-        } else {
+        let ProposeError::Unknown(cause) = error else {
             self.counts.not_applied += 1;
-            self.never.extend(tags);
+            return self.never.extend(tags);
+        };
+        self.counts.unknown += 1;
+        self.unknown.push((self.calls[&tags[0]], cause));
+        if cause == UnknownCause::Snapshot {
+            self.counts.overtaken += 1;
+            self.reached.push("a snapshot hid the outcome of a command");
         }
     }
 
@@ -402,6 +418,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
             let text = format!("{} was said not to be applied, and is", ledger.show(*tag));
             ledger.violate("outcome", text);
         }
+        check_order(&self.calls, &mut ledger);
         if let Err(Violation { invariant, what }) = self.history.check(&ledger) {
             ledger.violate(invariant, what);
         }

@@ -1,19 +1,12 @@
-//! Checks the conditions of commands and of membership changes.
+//! Checks the conditions of membership changes.
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use little_raft::error::MembersError;
 use little_raft::members::{Member, Membership, Role};
-use little_raft::{Pending, Position, StateMachine};
-use little_raft_core::{Conditions, Raft};
+use little_raft::{Pending, StateMachine};
 
 use super::world::World;
-use crate::random::Random;
-
-/// The first and the last index at which each version of the membership was seen in force.
-#[derive(Debug, Default)]
-pub(super) struct Versions(BTreeMap<u64, (u64, u64)>);
 
 /// A membership change without an answer yet.
 pub(super) struct Change {
@@ -24,50 +17,7 @@ pub(super) struct Change {
     pub(super) pending: Pending<Membership, MembersError>,
 }
 
-impl Versions {
-    fn note(&mut self, version: u64, index: u64) {
-        let (first, last) = self.0.entry(version).or_insert((index, index));
-        (*first, *last) = (index.min(*first), index.max(*last));
-    }
-
-    /// Whether this version can have been in force at this index. Versions rise along the log.
-    fn allow(&self, version: u64, index: u64) -> bool {
-        let mut earlier = self.0.range(..version);
-        let mut later = self.0.range(version + 1..);
-        earlier.all(|(_, (_, last))| *last < index) && later.all(|(_, (first, _))| *first > index)
-    }
-
-    /// Whether a command with these conditions may have been applied at this position.
-    pub(super) fn meet(&self, conditions: Conditions, at: Position) -> bool {
-        conditions.leader_term.is_none_or(|term| term == at.term)
-            && conditions.index_max.is_none_or(|max| at.index <= max)
-            && conditions
-                .members_version
-                .is_none_or(|version| self.allow(version, at.index))
-    }
-}
-
-/// Draws conditions. Some hold now, some won't hold for long, and some never hold.
-pub(super) fn draw(raft: &Raft, random: &mut Random) -> Conditions {
-    let mut some = |value: u64, off: u64| random.chance(300).then(|| value + random.below(off));
-    Conditions {
-        leader_term: some(raft.term(), 2),
-        members_version: some(raft.membership().version, 2),
-        index_max: some(raft.last().index, 20),
-    }
-}
-
 impl<M: StateMachine<Response: Debug>> World<'_, M> {
-    pub(super) fn note_version(&self, id: u64) {
-        let running = self.seats[&id].running.as_ref();
-        let raft = running.map(|running| running.raft());
-        let settled = raft.and_then(|raft| Some((raft.settled_membership()?, raft.committed())));
-        if let Some((settled, committed)) = settled {
-            let versions = &mut self.ledger.open().versions;
-            versions.note(settled.version, committed);
-        }
-    }
-
     fn note_members(&mut self, now: &Membership) {
         let learns = |it: &Member| it.role == Some(Role::Learner) && !it.promote_when_caught_up;
         let met = [

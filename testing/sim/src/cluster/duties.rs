@@ -5,11 +5,10 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use little_raft::engine::Answer;
-use little_raft::engine::{Input, Proposal, ReadTask};
+use little_raft::engine::{Input, ReadTask, Submission, Wait};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::status::State;
 use little_raft::{Pending, StateMachine};
-use little_raft_core::Conditions;
 
 use super::probe::Probe;
 use super::world::{Due, World};
@@ -52,6 +51,9 @@ impl<M: StateMachine> ReadTask<Probe<M>> for Find<M> {
     }
     fn fail(self: Box<Self>, error: ReadError) {
         self.1.send(Err(error));
+    }
+    fn wait(&self) -> &dyn Wait<ReadError> {
+        &self.1
     }
 }
 
@@ -100,16 +102,9 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         for (number, command) in duties.flat_map(|it| it.due(time)) {
             self.reach("a leader did its duty");
             let (answer, pending) = Answer::new();
-            let proposal = Proposal::command(self.clients.unheard(&command), answer);
-            let conditions = Conditions {
-                leader_term: Some(on_duty.term),
-                ..Conditions::default()
-            };
-            let proposal = Proposal {
-                conditions,
-                ..proposal
-            };
-            self.give(id, Input::Propose(proposal));
+            let mut submission = Submission::command(self.clients.unheard(&command), answer);
+            submission.term = Some(on_duty.term);
+            self.give(id, Input::Propose(submission));
             on_duty.open.push((number, pending));
         }
     }

@@ -78,7 +78,11 @@ impl<M: StateMachine<Response: Debug>> Either<M> {
     }
 
     pub(super) fn membership(&self) -> &Membership {
-        each!(self, it => it.engine.membership())
+        each!(self, it => it.engine.raft().membership())
+    }
+
+    pub(super) fn installs(&self) -> u64 {
+        each!(self, it => it.installs)
     }
 
     pub(super) fn deadline(&self) -> u64 {
@@ -212,7 +216,6 @@ fn for_witness<M: StateMachine<Response: Debug>>(input: Input<Probe<M>>) -> Opti
             return None;
         }
         Input::Ask(question, answer) => Input::Ask(question, answer),
-        Input::Pause(time, wait) => Input::Pause(time, wait),
         Input::Applied(applied) => Input::Applied(applied),
         Input::SnapshotSaved(base) => Input::SnapshotSaved(base),
         Input::PieceStored(piece) => Input::PieceStored(piece),

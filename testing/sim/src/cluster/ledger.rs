@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use little_raft::{Bytes, Position};
 
-use super::conditions::Versions;
 use crate::report::Violation;
 
 /// The most characters of a command that a violation shows.
@@ -17,7 +16,7 @@ const SHOWN_MAX: usize = 60;
 pub(super) type Place = (u64, u32);
 
 /// A replica from one of its starts to its end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Life {
     pub(super) id: u64,
     /// The number of the start.
@@ -49,7 +48,6 @@ pub(super) struct Ledger {
     /// Each command as it was applied first, and when.
     applied: BTreeMap<Place, (u64, Applied)>,
     places: BTreeMap<u64, Place>,
-    pub(super) versions: Versions,
     pub(super) violation: Option<Violation>,
     /// Whether violations count no more, because replicas were made to lose what they had promised to keep.
     pub(super) is_closed: bool,

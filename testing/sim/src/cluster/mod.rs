@@ -5,6 +5,7 @@
 //! see.
 
 mod at_rest;
+mod calls;
 mod checks;
 mod clients;
 mod conditions;
@@ -25,6 +26,7 @@ mod last_copy;
 mod late_read;
 mod ledger;
 mod lost_data;
+mod lost_leader;
 mod lost_majority;
 mod network;
 mod paused_round;

@@ -2,8 +2,7 @@
 
 use std::fmt::Debug;
 
-use little_raft::engine::Answer;
-use little_raft::engine::ReadTask;
+use little_raft::engine::{Answer, ReadTask, Wait};
 use little_raft::error::ReadError;
 use little_raft::{Pending, ReplicaId, StateMachine};
 
@@ -39,6 +38,9 @@ impl<M> ReadTask<Probe<M>> for Look {
     }
     fn fail(self: Box<Self>, error: ReadError) {
         self.0.send(Err(error));
+    }
+    fn wait(&self) -> &dyn Wait<ReadError> {
+        &self.0
     }
 }
 

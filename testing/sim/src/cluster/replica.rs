@@ -12,8 +12,8 @@ use little_raft::builtin::WalStorage;
 use little_raft::cluster::Message;
 use little_raft::engine::{
     Applier, ApplierConfig, ApplyWork, Begun, Engine, EngineConfig, FileWork, Files, Input, Job,
-    Label, LogWriter, Opening, PieceReader, ReadTask, Reading, Recording, Source, StoredPiece,
-    Whole, save,
+    Label, LogWork, LogWriter, Opening, PieceReader, ReadTask, Reading, Recording, Source,
+    StoredPiece, Whole, save,
 };
 use little_raft::error::StopReason;
 use little_raft::record::player::Player;
@@ -71,7 +71,7 @@ pub(super) struct Replica<M: StateMachine> {
     inbox: VecDeque<Input<M>>,
     /// Whether a deadline has come.
     is_woken: bool,
-    writes: Vec<Write>,
+    writes: Vec<LogWork>,
     to_files: VecDeque<FileWork>,
     /// Entries that were read from the log. The algorithm gets them later, and the log may change until then.
     fetched: Option<Read>,
@@ -86,6 +86,8 @@ pub(super) struct Replica<M: StateMachine> {
     /// The sender of the newest piece of a snapshot.
     received_from: Option<ReplicaId>,
     is_full: bool,
+    /// How many snapshots it has begun to install.
+    pub(super) installs: u64,
     /// The applied index that was last reported to the engine.
     reported: Option<u64>,
     /// The duties of its server, if it leads.
@@ -197,6 +199,7 @@ impl<M: StateMachine> Replica<M> {
             readers: Vec::new(),
             received_from: None,
             is_full: false,
+            installs: 0,
             reported: None,
             on_duty: None,
             player: Player::default(),
@@ -268,7 +271,7 @@ impl<M: StateMachine> Replica<M> {
     ) -> Result<Came, String> {
         match part {
             Part::Core => return Ok(self.run_core(now)),
-            Part::Log => self.run_log(random)?,
+            Part::Log => return self.run_log(random),
             Part::Store => {
                 if let Some(fetched) = self.fetched.take() {
                     return Ok(self.end_read(fetched));
@@ -303,13 +306,18 @@ impl<M: StateMachine> Replica<M> {
                 .into_iter()
                 .map(|message| *message)
                 .collect(),
-            write: outputs.write,
+            write: outputs.write.as_ref().map(|work| work.write.clone()),
             stop: outputs.stop,
             record: outputs.record,
             ..Came::default()
         };
         came.reads_uncommitted = self.begin_reads(&outputs.files);
-        self.writes.extend(came.write.clone());
+        self.writes.extend(outputs.write);
+        let installs = outputs
+            .apply
+            .iter()
+            .filter(|it| matches!(it, ApplyWork::Install(_)));
+        self.installs += installs.count() as u64;
         self.to_files.extend(outputs.files);
         self.to_apply.extend(outputs.apply);
         outputs.ended.wake_all();
@@ -399,15 +407,18 @@ impl<M: StateMachine> Replica<M> {
         came
     }
 
-    fn run_log(&mut self, random: &mut Random) -> Result<(), String> {
+    fn run_log(&mut self, random: &mut Random) -> Result<Came, String> {
         let writes = mem::take(&mut self.writes);
-        let outcome = self.log.run(&writes).map_err(|error| error.to_string())?;
+        let outcome = self.log.run(writes).map_err(|error| error.to_string())?;
         self.is_full = outcome.retry;
         outcome.tell(|input| self.give(Input::Raft(input)));
         if random.chance(50) {
             self.log.idle().map_err(|error| error.to_string())?;
         }
-        Ok(())
+        Ok(Came {
+            messages: Vec::from_iter(outcome.acknowledgement.map(|reply| *reply)),
+            ..Came::default()
+        })
     }
 
     fn run_applier(&mut self, random: &mut Random) -> Result<(), String> {
@@ -471,7 +482,7 @@ impl<M: StateMachine> Replica<M> {
     /// Stops in order, as the library does. All writes are stored, all committed entries are applied, and all waiting
     /// users get an answer.
     pub(super) fn stop(mut self) -> Result<(), String> {
-        let written = self.log.run(&self.writes);
+        let written = self.log.run(self.writes);
         written.map_err(|error| error.to_string())?;
         let finished = self.applier.finish(self.to_apply);
         finished.map_err(|error| error.to_string())?;

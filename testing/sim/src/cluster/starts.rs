@@ -81,7 +81,8 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         durable: &Durable,
         now: Now,
     ) -> Result<Either<M>, String> {
-        let setup = &self.seats[&id].setup;
+        let setup = &mut self.seats[&id].setup.clone();
+        setup.engine.random = (seed >> 32) as u32;
         let config = |config: Config| Config {
             timing: self.timing,
             leases: self.leases,

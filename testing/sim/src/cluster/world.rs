@@ -15,9 +15,10 @@ use little_raft::storage::Founding;
 use little_raft::{ReplicaId, StateMachine, Timing};
 use little_raft_core::{Entry, Leases, Now};
 
+use super::calls::Call;
 use super::checks::{Checks, Durable, Step};
 use super::clients::{Clients, sessions_max};
-use super::conditions::{self, Change};
+use super::conditions::Change;
 use super::disk::SimDisk;
 use super::duties::Finder;
 use super::either::Either;
@@ -264,19 +265,16 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         self.is_rough = false;
         self.repair_half()?;
         self.repair_all();
-        let repaired = self.now;
         self.settle()?;
         let members = self.members();
         self.commit_again(&members, "all was repaired")?;
         self.settle()?;
-        // A follower refuses commands while too many are on their way to the leader. Those that were lost count for ten election
-        // timeouts.
-        let counted_until = repaired + 10 * self.election_nanos();
-        self.pass(counted_until.saturating_sub(self.now))?;
         self.serve_all()?;
         self.keep_the_time()?;
         self.settle()?;
         self.keep_the_leader()?;
+        self.settle()?;
+        self.lose_the_leader()?;
         self.settle()?;
         self.hang_a_disk()?;
         self.start_rotten_again();
@@ -363,6 +361,7 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         for what in reached.into_iter().chain(self.checks.reached()) {
             self.reach(what);
         }
+        self.look_at_unknown_outcomes();
         self.look_at_changes();
         self.look_at_joins();
         self.look_at_handovers();
@@ -586,6 +585,11 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
             }
         }
         let progress = running.progress();
+        if part == Part::Log && !self.ledger.open().is_closed {
+            if let Err(violation) = self.checks.flushed(ReplicaId(id), &came.messages) {
+                return self.violate(violation.invariant, violation.what);
+            }
+        }
         if progress.state == State::Leader {
             self.leads(id, progress.term);
             self.endanger_change(id);
@@ -595,7 +599,6 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
             .into_iter()
             .for_each(|message| self.send(message));
         self.schedule(id);
-        self.note_version(id);
         let counted = came.noted.into_iter().chain(came.reached);
         counted.for_each(|what| self.reach(what));
         if let Some(follower) = came.reads_uncommitted {
@@ -721,20 +724,25 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
 
     /// Lets a client send a request to this replica, if it runs.
     pub(super) fn ask_of(&mut self, id: u64) {
-        if let Some(running) = &self.seats[&id].running {
-            let conditions = conditions::draw(running.raft(), &mut self.random);
-            let workload = &mut *self.workload;
-            let event = self.clients.ask(&mut self.random, conditions, workload);
-            self.give(id, event);
+        if let Some(call) = self.call(id) {
+            let input = self
+                .clients
+                .ask(&mut self.random, call, &mut *self.workload);
+            self.give(id, input);
         }
     }
 
     pub(super) fn ask_for_command(&mut self, id: u64) {
-        if self.seats[&id].running.is_some() {
-            let workload = &mut *self.workload;
-            let event = self.clients.ask_for_command(&mut self.random, workload);
-            self.give(id, event);
+        if let Some(call) = self.call(id) {
+            self.give_command(call);
         }
+    }
+
+    pub(super) fn give_command(&mut self, call: Call) {
+        let input = self
+            .clients
+            .ask_for_command(&mut self.random, call, &mut *self.workload);
+        self.give(call.life.id, input);
     }
 
     pub(super) fn running(&self) -> impl Iterator<Item = u64> {

@@ -88,6 +88,7 @@ impl<M: StateMachine> Engine<M> {
     pub(super) fn install(&mut self, base: Base) {
         self.proposals
             .overtaken(base.position, &mut self.outputs.ended);
+        self.applying = self.applying.max(base.position.index);
         self.compaction.installed(base.position.index);
         self.outputs.apply.push(ApplyWork::Install(base));
     }

@@ -12,9 +12,9 @@ use crate::engine::machine::digests::Taken;
 use crate::engine::machine::replicated::Replicated;
 use crate::engine::snapshots::pieces::Whole;
 use crate::engine::snapshots::source::Source;
-use crate::engine::waiting::outcome::{Ended, Waiter};
+use crate::engine::waiting::outcome::Waiter;
 use crate::engine::waiting::reads::ReadTask;
-use crate::error::{ProposeError, SnapshotError, StopReason, StorageError};
+use crate::error::{ProposeError, SnapshotError, StopReason, StorageError, UnknownCause};
 use crate::event::Observer;
 use crate::pending::Answer;
 use crate::skip::EntryId;
@@ -99,8 +99,8 @@ pub enum ApplyWork<M: StateMachine> {
     Saved(Option<Base>),
 }
 
-/// Waiting users, each with the position of its entry, in rising order of (index, term).
-pub type Waiting<R> = VecDeque<(Position, Waiter<R>)>;
+/// Waiting users, each with the index of its entry, in rising order.
+pub type Waiting<R> = VecDeque<(u64, Waiter<R>)>;
 
 /// Entries to apply, and the users who wait for them.
 pub struct Batch<R> {
@@ -108,20 +108,15 @@ pub struct Batch<R> {
     pub apply: Apply,
     /// The users who wait for them.
     pub waiters: Waiting<R>,
-    /// Given while the positions of forwarded proposals are unknown. Then the outcomes that nobody waits for are returned
-    /// with this mark: one of them may be such a proposal's.
-    pub keep: Option<u64>,
 }
 
 /// The result of a batch or of an installed snapshot.
-#[derive(Debug)]
-pub struct Applied<R> {
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Applied {
     /// All up to here is applied.
     pub index: u64,
     /// How many bytes of entries that were.
     pub bytes: usize,
-    /// The batch's mark, and the outcomes that nobody waited for.
-    pub kept: Option<(u64, Vec<(Position, Ended<R>)>)>,
     /// The last index that survives a crash, if a state machine that stores itself was asked.
     pub durable: Option<u64>,
     /// The free space where the log is, in bytes, if that is known.
@@ -152,7 +147,7 @@ pub struct SourceWanted {
 /// The results of a piece of work.
 pub struct Done<M: StateMachine> {
     /// For the engine.
-    pub applied: Option<Applied<M::Response>>,
+    pub applied: Option<Applied>,
     /// To be done elsewhere: it takes long.
     pub job: Option<Job<M::Snapshot>>,
     /// The follower for which no snapshot could be made.
@@ -215,8 +210,9 @@ impl<M: StateMachine> Applier<M> {
             answered: None,
         };
         match work {
-            // Dropping the batch answers its users that the outcome is unknown.
-            ApplyWork::Batch(_) if self.until_install.is_some() => {}
+            ApplyWork::Batch(mut batch) if self.until_install.is_some() => {
+                overtaken(&mut batch.waiters)
+            }
             ApplyWork::Batch(batch) => {
                 done.applied = Some(self.apply_batch(batch)?);
                 done.job = self.snapshot_if_due();
@@ -331,17 +327,13 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    fn apply_batch(
-        &mut self,
-        batch: Batch<M::Response>,
-    ) -> Result<Applied<M::Response>, StopReason> {
+    fn apply_batch(&mut self, batch: Batch<M::Response>) -> Result<Applied, StopReason> {
         let mut waiters = batch.waiters;
-        let mut kept = batch.keep.map(|_| Vec::new());
         let before = self.since_bytes;
         match batch.apply {
             Apply::Nothing => {}
             Apply::Entries(runs) => {
-                self.apply_entries(&runs, &mut waiters, kept.as_mut())?;
+                self.apply_entries(&runs, &mut waiters)?;
             }
             Apply::Stored { first, last } => {
                 let mut next = first;
@@ -349,13 +341,13 @@ impl<M: StateMachine> Applier<M> {
                     let entries = match self.stored(next, last) {
                         Err(StorageError::Compacted(_)) => {
                             self.await_install();
-                            waiters.clear();
+                            overtaken(&mut waiters);
                             break;
                         }
                         entries => entries?,
                     };
                     next += entries.len() as u64;
-                    self.apply_entries(&[entries.into()], &mut waiters, kept.as_mut())?;
+                    self.apply_entries(&[entries.into()], &mut waiters)?;
                 }
             }
         }
@@ -367,7 +359,6 @@ impl<M: StateMachine> Applier<M> {
         Ok(Applied {
             index: self.state.position().index,
             bytes: self.since_bytes - before,
-            kept: batch.keep.zip(kept),
             durable: self.durable_if_due(),
             free_bytes: self.reader.free_bytes(),
             taken: self.state.newly_taken(),
@@ -382,35 +373,24 @@ impl<M: StateMachine> Applier<M> {
         &mut self,
         runs: &[Arc<[LogEntry]>],
         waiters: &mut Waiting<M::Response>,
-        mut kept: Option<&mut Vec<(Position, Ended<M::Response>)>>,
     ) -> Result<(), StopReason> {
-        let (mut answers, mut replaced) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
         for entry in runs.iter().flat_map(|run| run.iter()) {
             let ended = self.state.apply(entry)?;
             self.since_count += 1;
             self.since_bytes += entry.bytes();
-            let waiter = waiter_of(entry.position, waiters, &mut replaced);
-            let Some(ended) = ended else {
-                assert!(
-                    waiter.is_none(),
-                    "a proposal at {} became no command",
-                    entry.position
-                );
-                continue;
-            };
-            if let Some(waiter) = waiter {
-                answers.push((entry.position.index, waiter, ended));
-            } else if let Some(kept) = kept.as_mut() {
-                kept.push((entry.position, ended));
+            if waiters
+                .front()
+                .is_some_and(|(index, _)| *index == entry.position.index)
+            {
+                let ended = ended.expect("users wait only for commands");
+                answers.extend(waiters.pop_front().map(|waiter| (waiter, ended)));
             }
         }
         self.state.commit()?;
         self.show();
-        for (index, waiter, ended) in answers {
+        for ((index, waiter), ended) in answers {
             waiter.end(index, ended);
-        }
-        for waiter in replaced {
-            waiter.fail(ProposeError::NotApplied);
         }
         Ok(())
     }
@@ -419,7 +399,7 @@ impl<M: StateMachine> Applier<M> {
         read.run(&self.state.machine, self.state.position().index);
     }
 
-    fn install(&mut self, base: &Base) -> Result<Applied<M::Response>, StopReason> {
+    fn install(&mut self, base: &Base) -> Result<Applied, StopReason> {
         let stream = self.snapshots.open(base.position)?;
         self.state.install(base, stream)?;
         match self.state.is_durable() {
@@ -433,7 +413,6 @@ impl<M: StateMachine> Applier<M> {
         Ok(Applied {
             index: base.position.index,
             bytes: 0,
-            kept: None,
             durable: None,
             free_bytes: self.reader.free_bytes(),
             taken: None,
@@ -550,23 +529,9 @@ impl<M: StateMachine> Applier<M> {
     }
 }
 
-/// The waiter for the entry at `position`. Those for other terms at or below it were replaced by what is committed.
-fn waiter_of<R>(
-    position: Position,
-    waiters: &mut Waiting<R>,
-    replaced: &mut Vec<Waiter<R>>,
-) -> Option<Waiter<R>> {
-    let mut found = None;
-    while waiters
-        .front()
-        .is_some_and(|(at, _)| at.index <= position.index)
-    {
-        let (at, waiter) = waiters.pop_front().expect("looked at above");
-        if at == position {
-            found = Some(waiter);
-        } else {
-            replaced.push(waiter);
-        }
+/// Ends the waits for entries that a snapshot takes the place of.
+fn overtaken<R>(waiters: &mut Waiting<R>) {
+    for (_, waiter) in waiters.drain(..) {
+        waiter.fail(ProposeError::Unknown(UnknownCause::Snapshot));
     }
-    found
 }

@@ -343,6 +343,7 @@ mod tests {
     fn command(index: u64, time: u64) -> LogEntry {
         LogEntry {
             position: Position::new(index, 1),
+            proposal: 0,
             kind: EntryKind::Command,
             time,
             checksum: 0,

@@ -257,6 +257,7 @@ mod tests {
     fn what_was_there_before_a_start_counts_too() {
         let entry = |index| Entry {
             position: Position::new(index, 1),
+            proposal: 0,
             kind: EntryKind::Command,
             time: 0,
             checksum: 0,

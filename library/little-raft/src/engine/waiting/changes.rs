@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use little_raft_core::{
-    Change, Input, Member, Membership, Now, Position, Raft, Refusal, ReplicaId, Role,
+    Change, Entry, Input, Member, Membership, Now, Raft, Refusal, ReplicaId, Role,
 };
 
 use self::open::Open;
 use crate::engine::recorded::Recorded;
 use crate::engine::waiting::ended::EndedWaits;
+use crate::engine::waiting::numbers::Numbers;
 use crate::error::MembersError;
 use crate::pending::Answer;
 
@@ -40,51 +41,58 @@ impl Changes {
         self.open.push(Open::new(now, request));
     }
 
-    /// Whether nobody waits.
-    pub fn is_empty(&self) -> bool {
-        self.open.is_empty()
-    }
-
-    /// How many wait.
-    pub fn len(&self) -> usize {
+    /// Returns how many wait.
+    pub fn open(&self) -> usize {
         self.open.len()
     }
 
-    /// The time of the next [`look`](Self::look). Without a leader, nothing is proposed until one is known.
-    pub fn deadline(&self, has_leader: bool) -> u64 {
-        let deadlines = self.open.iter().map(|open| open.deadline(has_leader));
-        deadlines.min().unwrap_or(u64::MAX)
+    /// Returns when [`send`](Self::send) has something to do; `u64::MAX` for never.
+    pub fn send_at(&self, raft: &Raft) -> u64 {
+        let earliest = self.open.iter().map(Open::send_at).min();
+        earliest
+            .filter(|_| raft.leader().is_some())
+            .unwrap_or(u64::MAX)
     }
 
-    /// Proposes what may be proposed now.
-    pub fn propose(&mut self, now: Now, raft: &mut Recorded, mut ticket: impl FnMut() -> u64) {
-        if raft.leader().is_none() {
-            return;
-        }
-        for open in self.open.iter_mut().filter(|open| open.is_due(now)) {
-            let ticket = ticket();
-            let proposal = open.ask(ticket, raft.membership());
-            raft.step(now, Input::Propose { ticket, proposal });
+    /// Proposes what is due, if a leader is known.
+    pub fn send(&mut self, now: Now, raft: &mut Recorded, numbers: &mut Numbers) {
+        for open in &mut self.open {
+            if open.send_at() <= now.monotonic && raft.leader().is_some() {
+                let number = numbers.take();
+                let proposal = open.attempt(number, raft);
+                raft.step(now, Input::Propose { number, proposal });
+            }
         }
     }
 
-    /// The algorithm's answer, if the ticket is one of ours.
-    pub fn answered(
+    /// Looks at an entry that is appended to this replica's log.
+    pub fn appended(&mut self, entry: &Entry) {
+        self.open.iter_mut().for_each(|open| open.appended(entry));
+    }
+
+    /// The proposal with this number will never be appended.
+    pub fn refused(
         &mut self,
         now: Now,
-        (ticket, answer): (u64, Result<Position, Refusal>),
+        number: u64,
+        refusal: Refusal,
         raft: &Raft,
         ended: &mut EndedWaits,
     ) {
-        let Some(at) = self.open.iter().position(|open| open.is_asked(ticket)) else {
+        let Some(at) = self.open.iter().position(|open| open.is_sent_as(number)) else {
             return;
         };
-        if let Err(error) = self.open[at].answered(now, answer, raft.membership()) {
+        if let Err(error) = self.open[at].refused(now, refusal, raft.membership()) {
             self.open.swap_remove(at).end(Err(error), ended);
         }
     }
 
-    /// Ends the changes that are complete, and those whose time is over.
+    /// Forgets the changes whose time is over.
+    pub fn forget_expired(&mut self) {
+        self.open.retain(|open| !open.is_over());
+    }
+
+    /// Ends the changes that are complete.
     pub fn look(&mut self, now: Now, raft: &Raft, ended: &mut EndedWaits) {
         let mut at = 0;
         while at < self.open.len() {

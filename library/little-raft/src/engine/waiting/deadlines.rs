@@ -1,4 +1,4 @@
-//! Waits that end at a time of their own, whatever becomes of the operation.
+//! The deadlines of all users who wait. Each wait itself keeps the error with which its deadline ends it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,14 +35,16 @@ impl Deadlines {
         first.map_or(u64::MAX, |((deadline, _), _)| *deadline)
     }
 
-    /// Ends the waits whose time is over.
-    pub(crate) fn expire(&mut self, now: u64, ended: &mut EndedWaits) {
-        if self.earliest() <= now {
-            let later = self.waits.split_off(&(now + 1, 0));
-            for wait in std::mem::replace(&mut self.waits, later).into_values() {
-                ended.add(move || wait.expire());
-            }
+    /// Ends the waits whose time is over. Returns whether there were any.
+    pub(crate) fn expire(&mut self, now: u64, ended: &mut EndedWaits) -> bool {
+        let later = self.waits.split_off(&(now + 1, 0));
+        let due = std::mem::replace(&mut self.waits, later).into_values();
+        let mut has_ended_one = false;
+        for listener in due.filter_map(|wait| wait.expire()) {
+            has_ended_one = true;
+            ended.add(move || listener.wake());
         }
+        has_ended_one
     }
 }
 
@@ -50,13 +52,14 @@ impl Deadlines {
 mod tests {
     use super::*;
     use crate::error::ProposeError;
-    use crate::pending::Answer;
+    use crate::pending::{Answer, Wait};
 
     #[test]
     fn waits_that_are_over_take_no_room() {
         let mut deadlines = Deadlines::default();
         let (open, pending) = Answer::<u8, ProposeError>::new();
         deadlines.add(7, open.limit());
+        open.at_deadline(ProposeError::NoLeader);
         for deadline in 10..10_000 {
             let (answer, pending) = Answer::<u8, ProposeError>::new();
             deadlines.add(deadline, answer.limit());
@@ -68,6 +71,6 @@ mod tests {
         let mut ended = EndedWaits::default();
         deadlines.expire(7, &mut ended);
         ended.wake_all();
-        assert_eq!(pending.wait(), Err(ProposeError::Unknown));
+        assert_eq!(pending.wait(), Err(ProposeError::NoLeader));
     }
 }

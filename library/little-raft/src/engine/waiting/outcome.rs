@@ -1,13 +1,12 @@
 //! The outcomes of proposals, and the users who wait for them.
 
 use std::fmt;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::Codec;
 
 use crate::error::ProposeError;
-use crate::pending::{Answer, Limit};
+use crate::pending::{Answer, Wait};
 use crate::proposal::Committed;
 use crate::session::Session;
 use crate::state_machine::ResponseCodec;
@@ -76,13 +75,13 @@ impl<R> fmt::Debug for Waiter<R> {
 }
 
 impl<R: Send + 'static> Waiter<R> {
-    /// Lets somebody end the wait before its answer is there.
-    pub(crate) fn limit(&self) -> Arc<dyn Limit> {
+    /// The wait, whatever it is for.
+    pub(crate) fn wait(&self) -> &dyn Wait<ProposeError> {
         match self {
-            Self::Response(answer) => answer.limit(),
-            Self::Committed(answer) => answer.limit(),
-            Self::Responses(answer) => answer.limit(),
-            Self::Session(answer) => answer.limit(),
+            Self::Response(answer) => answer,
+            Self::Committed(answer) => answer,
+            Self::Responses(answer) => answer,
+            Self::Session(answer) => answer,
         }
     }
 }

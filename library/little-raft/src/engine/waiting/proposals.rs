@@ -1,440 +1,277 @@
-//! Open proposals, and how the wait for each ends: exactly once, as rule 9 demands.
+//! The commands of this replica's users, from the call until they are committed (rule 9).
+//!
+//! Each attempt at a command has a number of its own, and is sent to the leader of one term. Only that leader may append it, and the
+//! entry carries the number (`proposals.rs` in the core). So the log tells what became of the attempt, also after the leader's death:
+//!
+//! - An entry with its number and term is committed. The applier then answers the user.
+//! - An entry of a later term is committed first. Terms never fall along a log, so the attempt will never be applied. The command
+//!   is proposed again under a new number.
+//!
+//! A message may also be lost while the leader lives. Each attempt names the one before it, so the leader refuses the next one and
+//! says which are missing. If no next one comes for an election timeout, an empty proposal takes its place.
+//!
+//! The commands keep their order, because all attempts behind a lost one are lost with it, and go again in the same order.
 
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::ops::RangeBounds;
 
 use bytes::Bytes;
-use little_raft_core::{Conditions, EntryKind, Position};
+use little_raft_core::{
+    Entry, EntryKind, Input, Now, Position, Proposal, Raft, Refusal, proposer_of,
+};
 
-use crate::engine::machine::applier::{Applied, Waiting};
+use crate::engine::machine::applier::Waiting;
+use crate::engine::recorded::Recorded;
 use crate::engine::waiting::ended::EndedWaits;
-use crate::engine::waiting::outcome::{Ended, Waiter};
-use crate::error::ProposeError;
-use crate::pending::Answer;
+use crate::engine::waiting::numbers::Numbers;
+use crate::engine::waiting::submission::Submission;
+use crate::engine::{RETRY, after};
+use crate::error::{Bound, ProposeError, UnknownCause};
 
-/// A proposal and the user who waits for it.
-#[derive(Debug)]
-pub struct Proposal<R> {
-    /// The kind of the entry.
-    pub kind: EntryKind,
-    /// The command.
-    pub payload: Bytes,
-    /// CRC-32C of it.
-    pub checksum: u32,
-    /// When the leader may take it.
-    pub conditions: Conditions,
-    /// How long its wait may take, if that is limited.
-    pub within: Option<Duration>,
-    /// When the user gave it, on the monotonic clock, if that is known.
-    pub given_at: Option<u64>,
-    /// When to give up looking for a leader; set by the engine when it sees the proposal first.
-    pub deadline: u64,
-    /// The user who waits for the outcome.
-    pub waiter: Waiter<R>,
-}
-
-impl<R> Proposal<R> {
-    /// A command that has not been given to an engine yet.
-    pub fn command(payload: Bytes, answer: Answer<R, ProposeError>) -> Self {
-        Self::new(EntryKind::Command, payload, Waiter::Response(answer))
-    }
-
-    /// One that has not been given to an engine yet.
-    pub fn new(kind: EntryKind, payload: Bytes, waiter: Waiter<R>) -> Self {
-        Self {
-            kind,
-            checksum: crc32c::crc32c(&payload),
-            payload,
-            conditions: Conditions::default(),
-            within: None,
-            given_at: None,
-            deadline: u64::MAX,
-            waiter,
-        }
-    }
-}
-
-/// Responses kept for forwarded proposals whose position is not known yet: more than this, and the oldest outcomes
-/// are reported as unknown.
-const KEPT_COUNT_MAX: usize = 1 << 16;
-
-/// The proposals whose outcome is open, by how much is known of them.
+/// The commands that are not committed yet. `sent` and then `unsent` have them in the order of the calls.
 pub struct Proposals<R> {
-    /// Given to the algorithm, position not known: in rising order of tickets. After the outputs of a step are drained,
-    /// only forwarded ones are left here.
-    asked: VecDeque<(u64, Proposal<R>)>,
-    /// The earliest deadline among `asked`, or an earlier time.
-    asked_until: u64,
-    /// In the log at this position, not handed to the applier: in rising order of (index, term), because one index
-    /// can be taken by several terms.
-    placed: Waiting<R>,
-    /// Position learned after the applier had been given that index.
-    late: Vec<(Position, Waiter<R>)>,
-    /// The outcomes of entries that were applied while forwarded proposals were open, in rising order. One of them may turn
-    /// out to be a forwarded proposal's.
-    kept: VecDeque<Kept<R>>,
-    next_ticket: u64,
-    /// The last index that the applier was given, and the greatest term in it: committed, both.
-    applying: u64,
-    committed_term: u64,
-    /// The last index it has reported.
-    applied: u64,
+    /// A leader may have these. Invariant: all were sent in `term`, and their numbers are of one proposer and rise.
+    sent: VecDeque<Attempt<R>>,
+    term: u64,
+    /// No leader has these.
+    unsent: VecDeque<Submission<R>>,
+    numbers: Numbers,
+    /// The bytes of both queues, and their bound (rule 12).
+    bytes: usize,
+    bytes_max: usize,
+    /// Nothing is sent before this time, because the leader is handing over.
+    retry_at: u64,
+    /// When an empty proposal is sent, if the last attempt is not in this replica's log by then.
+    probe_at: u64,
 }
 
-struct Kept<R> {
-    position: Position,
-    /// The newest ticket when the entry was handed to the applier: later ones can't be about it.
-    ticket: u64,
-    ended: Ended<R>,
+struct Attempt<R> {
+    number: u64,
+    /// The index of its entry, once this replica's log has had that.
+    index: Option<u64>,
+    submission: Submission<R>,
 }
 
 impl<R: Send + 'static> Proposals<R> {
-    /// No proposals, on a machine that has applied up to `applied`.
-    pub fn new(applied: u64) -> Self {
+    /// At most `bytes_max` bytes of commands may wait.
+    pub fn new(numbers: Numbers, bytes_max: usize) -> Self {
         Self {
-            asked: VecDeque::new(),
-            asked_until: u64::MAX,
-            placed: VecDeque::new(),
-            late: Vec::new(),
-            kept: VecDeque::new(),
-            next_ticket: 1,
-            applying: applied,
-            committed_term: 0,
-            applied,
-        }
-    }
-
-    /// The name for the next question to the algorithm.
-    pub fn next_ticket(&mut self) -> u64 {
-        self.next_ticket += 1;
-        self.next_ticket - 1
-    }
-
-    /// The algorithm was asked for it, under this ticket.
-    pub fn ask(&mut self, ticket: u64, proposal: Proposal<R>) {
-        self.asked_until = self.asked_until.min(proposal.deadline);
-        self.asked.push_back((ticket, proposal));
-    }
-
-    /// The proposal with this ticket, answered by the algorithm; `None` if its wait has ended already.
-    pub fn answered(&mut self, ticket: u64) -> Option<Proposal<R>> {
-        let found = self.asked.binary_search_by_key(&ticket, |(it, _)| *it);
-        let (_, proposal) = found.ok().and_then(|at| self.asked.remove(at))?;
-        Some(proposal)
-    }
-
-    /// It stands in the log at `position`: its outcome is that of the entry there.
-    pub fn place(&mut self, position: Position, waiter: Waiter<R>, ended: &mut EndedWaits) {
-        if position.index <= self.applied {
-            let outcome = self.find_kept(position);
-            ended.add(move || waiter.end(position.index, outcome));
-        } else if position.index <= self.applying {
-            self.late.push((position, waiter));
-        } else if position.term < self.committed_term {
-            ended.add(move || waiter.fail(ProposeError::NotApplied));
-        } else {
-            let key = (position.index, position.term);
-            let is_before = |(known, _): &(Position, _)| (known.index, known.term) <= key;
-            let before = self.placed.iter().rposition(is_before);
-            let at = before.map_or(0, |before| before + 1);
-            self.placed.insert(at, (position, waiter));
-        }
-    }
-
-    /// Gives those that wait for entries up to `last`: they are committed, and go to the applier now.
-    pub fn commit(&mut self, last: Position, ended: &mut EndedWaits) -> Waiting<R> {
-        assert!(
-            last.index > self.applying,
-            "the applier was given entries up to {last} twice, it has {}",
-            self.applying
-        );
-        self.applying = last.index;
-        let waiters = self.take_placed(last.index);
-        self.commit_term(last.term, ended);
-        waiters
-    }
-
-    fn take_placed(&mut self, last: u64) -> Waiting<R> {
-        let count = self.placed.partition_point(|(at, _)| at.index <= last);
-        let later = self.placed.split_off(count);
-        std::mem::replace(&mut self.placed, later)
-    }
-
-    /// Terms only rise along a log: behind a committed entry of this term none of an earlier term ever commits. Who
-    /// waits for one hears it now, or would wait until others' entries have filled the log up to there.
-    fn commit_term(&mut self, term: u64, ended: &mut EndedWaits) {
-        if term <= self.committed_term {
-            return;
-        }
-        self.committed_term = term;
-        for (position, waiter) in std::mem::take(&mut self.placed) {
-            if position.term < term {
-                ended.add(move || waiter.fail(ProposeError::NotApplied));
-            } else {
-                self.placed.push_back((position, waiter));
-            }
-        }
-    }
-
-    /// Whether responses must be kept for proposals whose position is not known, and for which tickets.
-    pub fn keep_for(&self) -> Option<u64> {
-        (!self.asked.is_empty()).then_some(self.next_ticket - 1)
-    }
-
-    /// Entries were applied: late ones end.
-    pub fn applied(&mut self, applied: Applied<R>, ended: &mut EndedWaits) {
-        self.applied = self.applied.max(applied.index);
-        if let Some((ticket, kept)) = applied.kept {
-            self.kept
-                .extend(kept.into_iter().map(|(position, ended)| Kept {
-                    position,
-                    ticket,
-                    ended,
-                }));
-        }
-        for (position, waiter) in std::mem::take(&mut self.late) {
-            if position.index <= self.applied {
-                let outcome = self.find_kept(position);
-                ended.add(move || waiter.end(position.index, outcome));
-            } else {
-                self.late.push((position, waiter));
-            }
-        }
-        self.forget_kept();
-    }
-
-    /// A snapshot takes the place of all up to `last`: what became of entries below it can't be told any more.
-    pub fn overtaken(&mut self, last: Position, ended: &mut EndedWaits) {
-        for (_, waiter) in self.take_placed(last.index) {
-            ended.add(move || waiter.fail(ProposeError::Unknown));
-        }
-        self.applying = self.applying.max(last.index);
-        self.commit_term(last.term, ended);
-    }
-
-    /// Ends the forwarded ones that nobody answered in time.
-    pub fn expire(&mut self, now: u64, ended: &mut EndedWaits) {
-        if self.asked_until > now {
-            return;
-        }
-        self.asked_until = u64::MAX;
-        for (ticket, proposal) in std::mem::take(&mut self.asked) {
-            if proposal.deadline <= now {
-                ended.add(move || proposal.waiter.fail(ProposeError::Unknown));
-            } else {
-                self.ask(ticket, proposal);
-            }
-        }
-    }
-
-    /// Returns when the next forwarded one may give up.
-    pub fn deadline(&self) -> u64 {
-        match self.asked.is_empty() {
-            true => u64::MAX,
-            false => self.asked_until,
-        }
-    }
-
-    /// The last index that the applier was given.
-    pub fn applying(&self) -> u64 {
-        self.applying
-    }
-
-    /// The last index reported as applied.
-    pub fn applied_index(&self) -> u64 {
-        self.applied
-    }
-
-    /// How many wait for an outcome.
-    pub fn open(&self) -> usize {
-        self.asked.len() + self.placed.len() + self.late.len()
-    }
-
-    fn find_kept(&mut self, position: Position) -> Ended<R> {
-        let found = self
-            .kept
-            .binary_search_by_key(&position.index, |kept| kept.position.index);
-        match found {
-            Ok(at) if self.kept[at].position == position => {
-                self.kept.remove(at).expect("found there").ended
-            }
-            // Log matching: what is committed at this index is another term's, so ours never will be.
-            Ok(_) => Err(ProposeError::NotApplied),
-            Err(_) => Err(ProposeError::Unknown),
-        }
-    }
-
-    fn forget_kept(&mut self) {
-        let oldest = self.asked.front().map_or(u64::MAX, |(ticket, _)| *ticket);
-        while let Some(front) = self.kept.front() {
-            if front.ticket >= oldest && self.kept.len() <= KEPT_COUNT_MAX {
-                return;
-            }
-            self.kept.pop_front();
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::engine::waiting::outcome::Outcome;
-    use crate::pending::Pending;
-
-    fn forwarded(waits: &mut Proposals<u8>) -> (u64, Pending<u8, ProposeError>) {
-        let (answer, pending) = Answer::new();
-        let ticket = waits.next_ticket();
-        waits.ask(ticket, Proposal::command(Bytes::new(), answer));
-        (ticket, pending)
-    }
-
-    fn commit(waits: &mut Proposals<u8>, last: Position) -> Waiting<u8> {
-        let mut ended = EndedWaits::default();
-        let waiters = waits.commit(last, &mut ended);
-        ended.wake_all();
-        waiters
-    }
-
-    fn ended(pending: Pending<u8, ProposeError>) -> Result<u8, ProposeError> {
-        let ended = pending.wait_timeout(std::time::Duration::from_secs(20));
-        ended.unwrap_or_else(|_| panic!("it has not ended"))
-    }
-
-    fn learn(waits: &mut Proposals<u8>, ticket: u64, position: Position) {
-        let proposal = waits.answered(ticket).expect("it is open");
-        let mut ended = EndedWaits::default();
-        waits.place(position, proposal.waiter, &mut ended);
-        ended.wake_all();
-    }
-
-    fn apply(waits: &mut Proposals<u8>, keep: Option<u64>, kept: Vec<(Position, u8)>, index: u64) {
-        let mut ended = EndedWaits::default();
-        let kept = kept.into_iter();
-        let kept = kept.map(|(position, response)| (position, Ok(Outcome::Response(response))));
-        let applied = Applied {
-            index,
+            sent: VecDeque::new(),
+            term: 0,
+            unsent: VecDeque::new(),
+            numbers,
             bytes: 0,
-            kept: keep.map(|mark| (mark, kept.collect())),
-            durable: None,
-            free_bytes: None,
-            taken: None,
-            is_comparison_due: false,
-            wake_at: None,
-            skipped: 0,
-        };
-        waits.applied(applied, &mut ended);
-        ended.wake_all();
-    }
-
-    /// A proposal may have more time than those after it.
-    #[test]
-    fn each_forwarded_proposal_gives_up_at_its_own_deadline() {
-        let mut waits = Proposals::<u8>::new(0);
-        let mut forward = |deadline| {
-            let (answer, pending) = Answer::new();
-            let mut proposal = Proposal::command(Bytes::new(), answer);
-            proposal.deadline = deadline;
-            let ticket = waits.next_ticket();
-            waits.ask(ticket, proposal);
-            pending
-        };
-        let (patient, hasty) = (forward(60), forward(5));
-        let mut expire_at = |time| {
-            assert_eq!(waits.deadline(), time);
-            let mut ended = EndedWaits::default();
-            waits.expire(time, &mut ended);
-            ended.wake_all();
-        };
-        expire_at(5);
-        assert_eq!(ended(hasty), Err(ProposeError::Unknown));
-        expire_at(60);
-        assert_eq!(ended(patient), Err(ProposeError::Unknown));
-    }
-
-    /// P55: who waits is known by index and term, also when the entry was applied before its position was learned.
-    #[test]
-    fn p55_a_position_learned_late_finds_its_own_response() {
-        let (first, second) = (Position::new(1, 2), Position::new(2, 2));
-        let mut waits = Proposals::new(0);
-        let (mine, answered) = forwarded(&mut waits);
-        let (other, replaced) = forwarded(&mut waits);
-        let (late, in_flight) = forwarded(&mut waits);
-        let keep = waits.keep_for();
-        assert!(commit(&mut waits, second).is_empty());
-        learn(&mut waits, late, second);
-        apply(&mut waits, keep, vec![(first, 7), (second, 8)], 2);
-        assert_eq!(ended(in_flight), Ok(8));
-        learn(&mut waits, other, Position::new(1, 1));
-        assert_eq!(ended(replaced), Err(ProposeError::NotApplied));
-        learn(&mut waits, mine, first);
-        assert_eq!(ended(answered), Ok(7));
-    }
-
-    #[test]
-    fn what_a_snapshot_covers_and_what_nobody_answers_is_unknown() {
-        let mut waits = Proposals::<u8>::new(0);
-        let (ticket, covered) = forwarded(&mut waits);
-        learn(&mut waits, ticket, Position::new(3, 1));
-        let mut ended_waits = EndedWaits::default();
-        waits.overtaken(Position::new(5, 1), &mut ended_waits);
-        let (_, expired) = forwarded(&mut waits);
-        waits.expire(u64::MAX, &mut ended_waits);
-        ended_waits.wake_all();
-        assert_eq!(ended(covered), Err(ProposeError::Unknown));
-        assert_eq!(ended(expired), Err(ProposeError::Unknown));
-        assert_eq!(waits.open(), 0);
-    }
-
-    /// A leader put three into its log and was replaced; the new one's log is shorter, and nobody proposes any more.
-    #[test]
-    fn what_stands_behind_a_later_terms_commit_is_never_applied() {
-        let mut waits = Proposals::<u8>::new(0);
-        let mut pendings = Vec::new();
-        for (index, term) in [(1, 1), (2, 1), (3, 1), (3, 2)] {
-            let (ticket, pending) = forwarded(&mut waits);
-            learn(&mut waits, ticket, Position::new(index, term));
-            pendings.push(pending);
+            bytes_max,
+            retry_at: 0,
+            probe_at: 0,
         }
-        let first = commit(&mut waits, Position::new(1, 1));
-        assert_eq!(first.len(), 1);
-        let is_open = |pending: &Pending<u8, ProposeError>| !pending.is_ready();
-        assert!(pendings.iter().all(is_open), "they may still commit");
-        let second = commit(&mut waits, Position::new(2, 2));
-        assert_eq!(second.len(), 1, "the applier sees whose entry it is");
-        let own = pendings.pop().expect("four were made");
-        let behind = pendings.pop().expect("four were made");
-        assert_eq!(ended(behind), Err(ProposeError::NotApplied));
-        assert!(!own.is_ready(), "the new leader's own may commit");
-        let (ticket, late) = forwarded(&mut waits);
-        learn(&mut waits, ticket, Position::new(4, 1));
-        assert_eq!(ended(late), Err(ProposeError::NotApplied));
     }
 
-    #[test]
-    fn what_stands_behind_a_snapshot_of_a_later_term_is_never_applied() {
-        let mut waits = Proposals::<u8>::new(0);
-        let (ticket, behind) = forwarded(&mut waits);
-        learn(&mut waits, ticket, Position::new(9, 1));
-        let mut ended_waits = EndedWaits::default();
-        waits.overtaken(Position::new(5, 2), &mut ended_waits);
-        ended_waits.wake_all();
-        assert_eq!(ended(behind), Err(ProposeError::NotApplied));
-    }
-
-    #[test]
-    fn responses_are_kept_up_to_a_bound_and_then_unknown() {
-        let mut waits = Proposals::new(0);
-        let (ticket, open) = forwarded(&mut waits);
-        let (each, mut index) = (10_000, 0);
-        while index < 2 * KEPT_COUNT_MAX as u64 {
-            let keep = waits.keep_for();
-            let kept = (index + 1..=index + each).map(|at| (Position::new(at, 1), 7));
-            index += each;
-            commit(&mut waits, Position::new(index, 1));
-            apply(&mut waits, keep, kept.collect(), index);
-            assert!(waits.kept.len() <= KEPT_COUNT_MAX, "{}", waits.kept.len());
+    /// Takes in a user's command, unless too much waits. One always fits.
+    pub fn add(&mut self, submission: Submission<R>, ended: &mut EndedWaits) {
+        let is_full = self.bytes > 0 && self.bytes + submission.bytes() > self.bytes_max;
+        self.bytes += submission.bytes();
+        if is_full {
+            return self.fail(submission, self.busy(), ended);
         }
-        learn(&mut waits, ticket, Position::new(1, 1));
-        assert_eq!(ended(open), Err(ProposeError::Unknown));
+        submission.waiter.wait().at_deadline(ProposeError::NoLeader);
+        self.unsent.push_back(submission);
+    }
+
+    /// Sends what is due to the leader.
+    pub fn send(&mut self, now: Now, raft: &mut Recorded, ended: &mut EndedWaits) {
+        while self.send_at(raft) <= now.monotonic {
+            self.term = raft.term();
+            self.probe_at = after(now, raft.config().timing.election);
+            let Some(submission) = self.unsent.pop_front() else {
+                self.propose(now, raft, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+                return;
+            };
+            if let Some(wanted) = submission.term.filter(|wanted| *wanted != self.term) {
+                let today = self.term;
+                self.fail(submission, ProposeError::OtherTerm { wanted, today }, ended);
+                continue;
+            }
+            let unknown = ProposeError::Unknown(UnknownCause::TimeLimit);
+            submission.waiter.wait().at_deadline(unknown);
+            let payload = submission.payload.clone();
+            let number = self.propose(
+                now,
+                raft,
+                Proposal::new(submission.kind, submission.checksum, payload),
+            );
+            self.sent.push_back(Attempt {
+                number,
+                index: None,
+                submission,
+            });
+        }
+    }
+
+    /// Returns when [`send`](Self::send) has something to do; `u64::MAX` for never.
+    pub fn send_at(&self, raft: &Raft) -> u64 {
+        let last = self.sent.back();
+        // The outcome of the attempts with another term or proposer comes first. Otherwise later commands could overtake them.
+        let may_follow =
+            |last: &Attempt<R>| self.term == raft.term() && self.numbers.continues(last.number);
+        if raft.leader().is_none() || !last.is_none_or(may_follow) {
+            u64::MAX
+        } else if !self.unsent.is_empty() {
+            self.retry_at
+        } else if last.is_some_and(|last| last.index.is_none()) {
+            self.probe_at
+        } else {
+            u64::MAX
+        }
+    }
+
+    /// Gives a proposal to the algorithm, behind the last attempt. Returns its number.
+    fn propose(&mut self, now: Now, raft: &mut Recorded, mut proposal: Proposal) -> u64 {
+        let number = self.numbers.take();
+        proposal.after = self.sent.back().map_or(0, |last| last.number);
+        raft.step(now, Input::Propose { number, proposal });
+        number
+    }
+
+    /// Notes the index of an entry that is appended to this replica's log, if it is one of the attempts.
+    pub fn appended(&mut self, entry: &Entry) {
+        if let Ok(at) = self
+            .sent
+            .binary_search_by_key(&entry.proposal, |it| it.number)
+        {
+            let attempt = &mut self.sent[at];
+            // Another replica may have drawn the same proposer.
+            let Submission { kind, checksum, .. } = attempt.submission;
+            if (entry.position.term, entry.kind, entry.checksum) == (self.term, kind, checksum) {
+                attempt.index = Some(entry.position.index);
+            }
+        }
+    }
+
+    /// The entries up to `last` are committed, and go to the applier. Returns the users who wait for them.
+    pub fn committed(&mut self, last: Position, raft: &Raft) -> Waiting<R> {
+        let mut waiting = Waiting::new();
+        // Another leader's entry may have replaced the attempt at its index.
+        let term = self.term;
+        let is_committed = |index: &u64| *index <= last.index && raft.term_at(*index) == Some(term);
+        while let Some(index) = self
+            .sent
+            .front()
+            .and_then(|it| it.index.filter(is_committed))
+        {
+            let submission = self.sent.pop_front().expect("looked at above").submission;
+            self.bytes -= submission.bytes();
+            waiting.push_back((index, submission.waiter));
+        }
+        if self.term < last.term {
+            self.take_back(0);
+        }
+        waiting
+    }
+
+    /// The proposal with this number will never be appended. Nor will the attempts that were to follow it.
+    pub fn refused(&mut self, now: Now, number: u64, refusal: &Refusal, ended: &mut EndedWaits) {
+        let first_lost = match refusal {
+            Refusal::Gap(last_appended) => {
+                self.sent.partition_point(|it| it.number <= *last_appended)
+            }
+            _ => self.sent.partition_point(|it| it.number < number),
+        };
+        if *refusal == Refusal::ProposerInUse {
+            self.numbers.leave(number);
+        }
+        // The refusal may be of an attempt that was taken back already, or of no command at all.
+        let is_ours =
+            |it: &Attempt<R>| it.number <= number && proposer_of(it.number) == proposer_of(number);
+        if !self.sent.get(first_lost).is_some_and(is_ours) {
+            return;
+        }
+        match refusal {
+            Refusal::Busy => self.fail_sent(first_lost.., self.busy(), ended),
+            Refusal::DiskFull => self.fail_sent(first_lost.., ProposeError::DiskFull, ended),
+            Refusal::Gap(_) => self.take_back(first_lost),
+            _ => {
+                self.retry_at = after(now, RETRY);
+                self.take_back(first_lost);
+            }
+        }
+    }
+
+    /// A snapshot takes the place of the entries up to `last`. It doesn't tell which attempts were among them.
+    pub fn overtaken(&mut self, last: Position, ended: &mut EndedWaits) {
+        if last.term >= self.term {
+            let behind = self.sent.iter().position(|it| it.index > Some(last.index));
+            let unknown = ProposeError::Unknown(UnknownCause::Snapshot);
+            self.fail_sent(..behind.unwrap_or(self.sent.len()), unknown, ended);
+        }
+    }
+
+    /// There is another leader, which need not be waited for.
+    pub fn leader_changed(&mut self) {
+        self.retry_at = 0;
+    }
+
+    /// Moves the attempts from this place on back to the unsent commands. They will never be applied.
+    fn take_back(&mut self, first_lost: usize) {
+        for Attempt { submission, .. } in self.sent.drain(first_lost..).rev() {
+            if submission.waiter.wait().is_over() {
+                self.bytes -= submission.bytes();
+            } else {
+                submission.waiter.wait().at_deadline(ProposeError::NoLeader);
+                self.unsent.push_front(submission);
+            }
+        }
+    }
+
+    /// Forgets the commands whose time is over. An attempt stays until it is the oldest, because the next one names it.
+    pub fn forget_expired(&mut self) {
+        let mut keep = |submission: &Submission<R>| {
+            let is_over = submission.waiter.wait().is_over();
+            self.bytes -= if is_over { submission.bytes() } else { 0 };
+            !is_over
+        };
+        self.unsent.retain(&mut keep);
+        while self.sent.front().is_some_and(|it| !keep(&it.submission)) {
+            self.sent.pop_front();
+        }
+    }
+
+    /// Sets the error for the commands that no leader has when their time is over.
+    pub fn explain_no_leader(&self, error: &ProposeError) {
+        for submission in &self.unsent {
+            submission.waiter.wait().at_deadline(error.clone());
+        }
+    }
+
+    /// The replica stops. The attempts end as unknown when they are dropped.
+    pub fn stop(&mut self, ended: &mut EndedWaits) {
+        for submission in std::mem::take(&mut self.unsent) {
+            self.fail(submission, ProposeError::Stopped, ended);
+        }
+    }
+
+    /// Returns how many commands wait.
+    pub fn open(&self) -> usize {
+        self.sent.len() + self.unsent.len()
+    }
+
+    fn fail_sent(
+        &mut self,
+        places: impl RangeBounds<usize>,
+        error: ProposeError,
+        ended: &mut EndedWaits,
+    ) {
+        for attempt in Vec::from_iter(self.sent.drain(places)) {
+            self.fail(attempt.submission, error.clone(), ended);
+        }
+    }
+
+    fn fail(&mut self, submission: Submission<R>, error: ProposeError, ended: &mut EndedWaits) {
+        self.bytes -= submission.bytes();
+        ended.add(move || submission.waiter.fail(error));
+    }
+
+    fn busy(&self) -> ProposeError {
+        ProposeError::Busy(Bound::Bytes(self.bytes_max))
     }
 }

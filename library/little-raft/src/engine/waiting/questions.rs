@@ -3,39 +3,65 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use little_raft_core::Question;
+use little_raft_core::{Input, Now, Question};
 
+use crate::engine::after;
+use crate::engine::recorded::Recorded;
 use crate::engine::waiting::ended::EndedWaits;
 use crate::error::ReadError;
-use crate::pending::Answer;
+use crate::pending::{Answer, Wait};
 
 /// The questions that are not answered yet.
 #[derive(Default)]
 pub struct Questions {
-    /// The users who wait for the leader's answer, by ticket. A later ticket has a later deadline.
-    asked: BTreeMap<u64, (u64, Answer<Bytes, ReadError>)>,
+    /// The questions of this replica's users, by number.
+    asked: BTreeMap<u64, (Bytes, Answer<Bytes, ReadError>)>,
+    /// When they are asked again. A question or its answer may be lost, with the leader or without.
+    repeat_at: u64,
     /// The questions to this leader that wait until their index is applied.
     to_answer: VecDeque<Question>,
 }
 
 impl Questions {
-    /// Adds a user who waits for the answer to the question with this ticket.
-    pub fn ask(&mut self, ticket: u64, deadline: u64, answer: Answer<Bytes, ReadError>) {
-        self.asked.insert(ticket, (deadline, answer));
+    /// Asks the leader a user's question.
+    pub fn ask(
+        &mut self,
+        now: Now,
+        raft: &mut Recorded,
+        number: u64,
+        question: Bytes,
+        answer: Answer<Bytes, ReadError>,
+    ) {
+        if self.asked.is_empty() {
+            self.repeat_at = after(now, raft.config().timing.election);
+        }
+        raft.step(now, Input::Ask(number, question.clone()));
+        answer.at_deadline(ReadError::NoLeader);
+        self.asked.insert(number, (question, answer));
     }
 
-    /// Ends the wait for the question with this ticket. Returns `false` if there is none.
-    pub fn end(
-        &mut self,
-        ticket: u64,
-        outcome: Result<Bytes, ReadError>,
-        ended: &mut EndedWaits,
-    ) -> bool {
-        let Some((_, answer)) = self.asked.remove(&ticket) else {
-            return false;
-        };
-        ended.add(move || answer.send(outcome));
-        true
+    /// Asks all questions again.
+    pub fn repeat(&mut self, now: Now, raft: &mut Recorded) {
+        self.repeat_at = after(now, raft.config().timing.election);
+        for (number, (question, _)) in &self.asked {
+            raft.step(now, Input::Ask(*number, question.clone()));
+        }
+    }
+
+    /// Returns when the questions are to be asked again; `u64::MAX` if there are none.
+    pub fn repeat_at(&self) -> u64 {
+        if self.asked.is_empty() {
+            u64::MAX
+        } else {
+            self.repeat_at
+        }
+    }
+
+    /// Gives the leader's answer to the user, if one still waits for it.
+    pub fn answered(&mut self, number: u64, text: Bytes, ended: &mut EndedWaits) {
+        if let Some((_, answer)) = self.asked.remove(&number) {
+            ended.add(move || answer.send(Ok(text)));
+        }
     }
 
     /// Adds a question to this leader.
@@ -49,21 +75,9 @@ impl Questions {
         self.to_answer.drain(..count)
     }
 
-    /// Ends the waits whose time is over. The question or its answer was lost.
-    pub fn expire(&mut self, now: u64, error: &ReadError, ended: &mut EndedWaits) {
-        while let Some(first) = self.asked.first_entry()
-            && first.get().0 <= now
-        {
-            let (_, answer) = first.remove();
-            let error = error.clone();
-            ended.add(move || answer.send(Err(error)));
-        }
-    }
-
-    /// Returns when [`expire`](Self::expire) has something to do.
-    pub fn deadline(&self) -> u64 {
-        let first = self.asked.first_key_value();
-        first.map_or(u64::MAX, |(_, (deadline, _))| *deadline)
+    /// Forgets the questions whose time is over.
+    pub fn forget_expired(&mut self) {
+        self.asked.retain(|_, (_, answer)| !answer.is_over());
     }
 
     /// Returns how many users wait.

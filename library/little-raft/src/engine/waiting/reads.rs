@@ -1,11 +1,13 @@
 //! The reads that wait: first for a read index from the algorithm, then until that index is applied (rule 8).
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
+use little_raft_core::{Input, Now};
+
+use crate::engine::recorded::Recorded;
 use crate::engine::waiting::ended::EndedWaits;
-use crate::error::{ReadError, Refused};
-use crate::pending::Limit;
+use crate::error::ReadError;
+use crate::pending::Wait;
 
 /// A read of the state machine, run once it may be served.
 pub trait ReadTask<M>: Send {
@@ -13,162 +15,100 @@ pub trait ReadTask<M>: Send {
     fn run(self: Box<Self>, machine: &M, applied: u64);
     /// Ends the read with an error.
     fn fail(self: Box<Self>, error: ReadError);
-    /// Lets somebody end the wait before the read is served, if it can be ended.
-    fn limit(&self) -> Option<Arc<dyn Limit>> {
-        None
-    }
-}
-
-/// A read that waits for its read index.
-pub struct Asked<M> {
-    ticket: u64,
-    deadline: u64,
-    task: Box<dyn ReadTask<M>>,
-}
-
-/// A read that has its read index, and waits until it is applied.
-struct Confirmed<M> {
-    index: u64,
-    deadline: u64,
-    task: Box<dyn ReadTask<M>>,
+    /// The wait of its user.
+    fn wait(&self) -> &dyn Wait<ReadError>;
 }
 
 /// The reads that are not served yet.
 pub struct Reads<M> {
-    /// Reads that the algorithm must be asked about, in order of arrival. There may be no leader yet.
-    parked: VecDeque<(u64, Box<dyn ReadTask<M>>)>,
+    /// Reads that wait for a leader, in order of arrival.
+    unsent: VecDeque<Box<dyn ReadTask<M>>>,
     /// Reads that the algorithm was asked about, in rising order of tickets.
-    asked: VecDeque<Asked<M>>,
+    asked: VecDeque<(u64, Box<dyn ReadTask<M>>)>,
     /// Reads that have their index, in rising order of it.
-    confirmed: VecDeque<Confirmed<M>>,
-}
-
-impl<M> Default for Reads<M> {
-    fn default() -> Self {
-        Self {
-            parked: VecDeque::new(),
-            asked: VecDeque::new(),
-            confirmed: VecDeque::new(),
-        }
-    }
+    confirmed: VecDeque<(u64, Box<dyn ReadTask<M>>)>,
+    last_ticket: u64,
 }
 
 impl<M: 'static> Reads<M> {
-    /// Adds a read that the algorithm must be asked about.
-    pub fn park(&mut self, deadline: u64, task: Box<dyn ReadTask<M>>) {
-        self.parked.push_back((deadline, task));
-    }
-
-    /// Takes out the oldest read that the algorithm must be asked about.
-    pub fn unpark(&mut self) -> Option<(u64, Box<dyn ReadTask<M>>)> {
-        self.parked.pop_front()
-    }
-
-    /// Adds a read that the algorithm was asked about, with this ticket.
-    pub fn ask(&mut self, ticket: u64, deadline: u64, task: Box<dyn ReadTask<M>>) {
-        self.asked.push_back(Asked {
-            ticket,
-            deadline,
-            task,
-        });
-    }
-
-    /// Handles the algorithm's answer: the read index, or `None` if there is no leader now.
-    pub fn answered(&mut self, ticket: u64, index: Option<u64>) {
-        let found = self.asked.binary_search_by_key(&ticket, |it| it.ticket);
-        let Some(asked) = found.ok().and_then(|at| self.asked.remove(at)) else {
-            return;
-        };
-        match index {
-            Some(index) => self.await_index(index, asked.deadline, asked.task),
-            None => self.park(asked.deadline, asked.task),
+    /// No reads.
+    pub fn new() -> Self {
+        Self {
+            unsent: VecDeque::new(),
+            asked: VecDeque::new(),
+            confirmed: VecDeque::new(),
+            last_ticket: 0,
         }
     }
 
+    /// Adds a read that needs a read index.
+    pub fn add(&mut self, task: Box<dyn ReadTask<M>>) {
+        task.wait().at_deadline(ReadError::NoLeader);
+        self.unsent.push_back(task);
+    }
+
+    /// Asks the algorithm about the new reads, once a leader is known. The algorithm asks the next leader again by itself.
+    pub fn send(&mut self, now: Now, raft: &mut Recorded) {
+        if raft.leader().is_none() {
+            return;
+        }
+        while let Some(task) = self.unsent.pop_front() {
+            let ticket = self.ask(now, raft);
+            self.asked.push_back((ticket, task));
+        }
+    }
+
+    /// Asks the algorithm for a read index. Returns the ticket.
+    pub fn ask(&mut self, now: Now, raft: &mut Recorded) -> u64 {
+        self.last_ticket += 1;
+        raft.step(now, Input::Read(self.last_ticket));
+        self.last_ticket
+    }
+
+    /// Takes out the read that the algorithm has answered, if it still waits.
+    pub fn answered(&mut self, ticket: u64) -> Option<Box<dyn ReadTask<M>>> {
+        let at = self.asked.binary_search_by_key(&ticket, |(it, _)| *it);
+        self.asked.remove(at.ok()?).map(|(_, task)| task)
+    }
+
     /// Adds a read that is served once `index` is applied, whoever leads.
-    pub fn await_index(&mut self, index: u64, deadline: u64, task: Box<dyn ReadTask<M>>) {
-        let at = self.confirmed.partition_point(|it| it.index <= index);
-        let read = Confirmed {
-            index,
-            deadline,
-            task,
-        };
-        self.confirmed.insert(at, read);
+    pub fn await_index(&mut self, index: u64, task: Box<dyn ReadTask<M>>) {
+        task.wait().at_deadline(ReadError::NotReached { index });
+        let at = self.confirmed.partition_point(|(it, _)| *it <= index);
+        self.confirmed.insert(at, (index, task));
     }
 
     /// Takes out the reads whose index is at most `applying`, the last index that the applier was given.
     pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = Box<dyn ReadTask<M>>> {
-        let count = self.confirmed.partition_point(|it| it.index <= applying);
-        self.confirmed.drain(..count).map(|it| it.task)
+        let count = self.confirmed.partition_point(|(it, _)| *it <= applying);
+        let ready = self.confirmed.drain(..count).map(|(_, task)| task);
+        ready.inspect(|task| task.wait().at_deadline(ReadError::MachineBusy))
     }
 
-    /// Ends the reads whose time is over.
-    pub fn expire(
-        &mut self,
-        now: u64,
-        applied: u64,
-        refused: Option<&Refused>,
-        ended: &mut EndedWaits,
-    ) {
-        for asked in std::mem::take(&mut self.asked) {
-            if asked.deadline <= now {
-                let error = ReadError::no_leader(refused);
-                ended.add(move || asked.task.fail(error));
-            } else {
-                self.asked.push_back(asked);
-            }
-        }
-        for read in std::mem::take(&mut self.confirmed) {
-            if read.deadline <= now {
-                let index = read.index;
-                let error = ReadError::NotReached { index, applied };
-                ended.add(move || read.task.fail(error));
-            } else {
-                self.confirmed.push_back(read);
-            }
-        }
-        if self.parked.iter().all(|(deadline, _)| *deadline > now) {
-            return;
-        }
-        for (deadline, task) in std::mem::take(&mut self.parked) {
-            if deadline <= now {
-                let error = ReadError::no_leader(refused);
-                ended.add(move || task.fail(error));
-            } else {
-                self.parked.push_back((deadline, task));
-            }
-        }
+    /// Forgets the reads whose time is over.
+    pub fn forget_expired(&mut self) {
+        self.unsent.retain(|task| !task.wait().is_over());
+        self.asked.retain(|(_, task)| !task.wait().is_over());
+        self.confirmed.retain(|(_, task)| !task.wait().is_over());
     }
 
-    /// Returns when [`expire`](Self::expire) has something to do.
-    pub fn deadline(&self) -> u64 {
-        let asked = self.asked.front().map_or(u64::MAX, |asked| asked.deadline);
-        let parked = self
-            .parked
-            .front()
-            .map_or(u64::MAX, |(deadline, _)| *deadline);
-        let confirmed = self.confirmed.iter().map(|it| it.deadline).min();
-        asked.min(parked).min(confirmed.unwrap_or(u64::MAX))
-    }
-
-    /// Whether reads wait for a leader.
-    pub fn has_parked(&self) -> bool {
-        !self.parked.is_empty()
+    /// Sets the error for the reads that no leader has confirmed when their time is over.
+    pub fn explain_no_leader(&self, error: &ReadError) {
+        for task in self.asked.iter().map(|(_, task)| task).chain(&self.unsent) {
+            task.wait().at_deadline(error.clone());
+        }
     }
 
     /// Returns how many reads wait.
     pub fn open(&self) -> usize {
-        self.parked.len() + self.asked.len() + self.confirmed.len()
+        self.unsent.len() + self.asked.len() + self.confirmed.len()
     }
 
-    /// Ends all of them.
-    pub fn fail_all(&mut self, error: ReadError, ended: &mut EndedWaits) {
-        let parked = self.parked.drain(..).map(|(_, task)| task);
-        let asked = self.asked.drain(..).map(|it| it.task);
-        let confirmed = self.confirmed.drain(..).map(|it| it.task);
-        for task in parked.chain(asked).chain(confirmed) {
-            let error = error.clone();
-            ended.add(move || task.fail(error));
+    /// Ends all of them, because the replica stops.
+    pub fn stop(&mut self, ended: &mut EndedWaits) {
+        let numbered = self.asked.drain(..).chain(self.confirmed.drain(..));
+        for task in numbered.map(|(_, task)| task).chain(self.unsent.drain(..)) {
+            ended.add(move || task.fail(ReadError::Stopped));
         }
     }
 }

@@ -171,7 +171,7 @@ impl Checks {
         }
         let is_new = std::mem::take(&mut known.is_new);
         let known = &self.replicas[&step.id];
-        promises::check(step, &known.durable.look())?;
+        promises::check(step.sends, &known.durable.look())?;
         self.election.voted(step.sends);
         if self.election.is_new_leader(step, known)? {
             self.committed.leader_is_complete(step)?;
@@ -195,6 +195,19 @@ impl Checks {
             matching::check_whole(step, &known.logical)?;
         }
         Ok(())
+    }
+
+    /// Checks the acknowledgement that leaves right after a flush.
+    pub(super) fn flushed(&self, id: ReplicaId, sends: &[Message]) -> Result<(), Violation> {
+        let Some(known) = self.replicas.get(&id) else {
+            return Ok(());
+        };
+        let disk = known.durable.look();
+        // The leader of a later term may have replaced the entries in the same flush.
+        match sends.iter().all(|reply| reply.term < disk.hard.term) {
+            true => Ok(()),
+            false => promises::check(sends, &disk),
+        }
     }
 
     /// Returns the situations that were reached since the last call.

@@ -8,9 +8,8 @@ use super::Step;
 use super::image::Image;
 use crate::report::{Violation, ensure};
 
-pub(super) fn check(step: &Step<'_>, disk: &Image) -> Result<(), Violation> {
-    let mut sends = step.sends.iter();
-    let broken = sends.find(|message| !is_kept(disk, message));
+pub(super) fn check(sends: &[Message], disk: &Image) -> Result<(), Violation> {
+    let broken = sends.iter().find(|message| !is_kept(disk, message));
     ensure(broken.is_none(), "durable promises", || {
         let (hard, last) = (disk.hard, disk.last());
         format!("{broken:?} leaves a disk with {hard:?} and a log up to {last}")

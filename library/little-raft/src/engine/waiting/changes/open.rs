@@ -3,24 +3,26 @@
 //! It is made once its own entry is seen to be committed: that the members look like it proves nothing (rule 9). Then it may wait
 //! until those who were added as voters vote. The leader sees to that.
 
+use std::time::Duration;
+
 use little_raft_core::{
-    Change, ChangeError, Conditions, Member, Membership, Now, Position, Proposal, Raft, Refusal,
+    Change, ChangeError, Entry, EntryKind, Member, Membership, Now, Position, Proposal, Raft,
+    Refusal,
 };
 
 use super::{ChangeRequest, EndedWaits};
+use crate::engine::{RETRY, after};
 use crate::error::MembersError;
+use crate::pending::Wait;
 
-/// How long to wait before a refused step is proposed again.
-const RETRY: u64 = 20_000_000;
-/// A step is proposed for the last time so many nanoseconds before the end, so that its answer comes in time.
-const ANSWER: u64 = 1_000_000_000;
+/// A step is proposed for the last time so long before the end, so that its answer comes in time.
+const ANSWER: Duration = Duration::from_secs(1);
 
 /// A change that has not ended.
 pub struct Open {
     request: ChangeRequest,
     step: Step,
     stage: Stage,
-    deadline: u64,
     last_attempt: u64,
     /// Why the step still waits.
     reason: MembersError,
@@ -37,8 +39,12 @@ enum Step {
 enum Stage {
     /// To be proposed, not before this time.
     Waiting(u64),
-    /// Proposed by this ticket.
-    Asked(u64),
+    /// Sent under this number to the leader of `term`, when the entries up to `committed` were known.
+    Sent {
+        number: u64,
+        term: u64,
+        committed: u64,
+    },
     /// In the log.
     Placed(Position),
     Committed,
@@ -47,39 +53,41 @@ enum Stage {
 impl Open {
     /// It ends within its time.
     pub fn new(now: Now, request: ChangeRequest) -> Self {
-        let within = u64::try_from(request.within.as_nanos()).unwrap_or(u64::MAX);
-        let deadline = now.monotonic.saturating_add(within);
         Self {
+            last_attempt: after(now, request.within - ANSWER.min(request.within / 8)),
             request,
             step: Step::Change,
             stage: Stage::Waiting(0),
-            deadline,
-            last_attempt: deadline - ANSWER.min(within / 8),
             reason: MembersError::NoLeader,
         }
     }
 
-    /// When it must be looked at again.
-    pub fn deadline(&self, has_leader: bool) -> u64 {
+    /// When a step is to be proposed; `u64::MAX` for never.
+    pub fn send_at(&self) -> u64 {
         match self.stage {
-            Stage::Waiting(at) if has_leader => at.min(self.deadline),
-            _ => self.deadline,
+            Stage::Waiting(at) => at,
+            _ => u64::MAX,
         }
     }
 
-    /// Whether a step is to be proposed now.
-    pub fn is_due(&self, now: Now) -> bool {
-        matches!(self.stage, Stage::Waiting(at) if at <= now.monotonic)
+    /// Whether the step was proposed under this number, and is not in the log yet.
+    pub fn is_sent_as(&self, number: u64) -> bool {
+        matches!(self.stage, Stage::Sent { number: sent, .. } if sent == number)
     }
 
-    /// Whether the step was proposed by this ticket.
-    pub fn is_asked(&self, ticket: u64) -> bool {
-        matches!(self.stage, Stage::Asked(known) if known == ticket)
+    /// Whether its time is over.
+    pub fn is_over(&self) -> bool {
+        self.request.answer.is_over()
     }
 
-    /// The step, to be proposed by this ticket.
-    pub fn ask(&mut self, ticket: u64, members: &Membership) -> Proposal {
-        self.stage = Stage::Asked(ticket);
+    /// Returns the step, to be proposed under this number.
+    pub fn attempt(&mut self, number: u64, raft: &Raft) -> Proposal {
+        let (term, committed, members) = (raft.term(), raft.committed(), raft.membership());
+        self.stage = Stage::Sent {
+            number,
+            term,
+            committed,
+        };
         let request = &self.request;
         let (changes, members_version) = match self.step {
             Step::Change => (request.changes.clone(), request.expecting),
@@ -89,32 +97,31 @@ impl Open {
                 (votes.collect(), Some(members.version))
             }
         };
-        let conditions = Conditions {
-            members_version,
-            ..Conditions::default()
-        };
         Proposal {
-            conditions,
+            members_version,
             ..Proposal::changes(&changes)
         }
     }
 
-    /// The answer to it. An error is the end.
-    pub fn answered(
+    /// Notes the position of the step, if this is its entry.
+    pub fn appended(&mut self, entry: &Entry) {
+        let Stage::Sent { number, term, .. } = self.stage else {
+            return;
+        };
+        if (entry.proposal, entry.position.term, entry.kind)
+            == (number, term, EntryKind::Membership)
+        {
+            self.stage = Stage::Placed(entry.position);
+        }
+    }
+
+    /// The step was refused. An error is the end.
+    pub fn refused(
         &mut self,
         now: Now,
-        answer: Result<Position, Refusal>,
+        refusal: Refusal,
         members: &Membership,
     ) -> Result<(), MembersError> {
-        let refusal = match answer {
-            // The membership shows whether a new member votes.
-            Ok(_) if self.is_made() => return Ok(()),
-            Ok(position) => {
-                self.stage = Stage::Placed(position);
-                return Ok(());
-            }
-            Err(refusal) => refusal,
-        };
         self.try_again(now);
         let (reason, may_pass) = self.why(refusal);
         self.reason = reason;
@@ -126,13 +133,13 @@ impl Open {
 
     /// How it ended, if it has.
     pub fn outcome(&mut self, now: Now, raft: &Raft) -> Option<Result<Membership, MembersError>> {
-        if let Stage::Placed(position) = self.stage {
-            match fate(raft, position) {
-                Fate::Open => {}
-                Fate::Committed => self.stage = Stage::Committed,
-                Fate::Replaced => self.try_again(now),
-                Fate::Unknown => return Some(Err(MembersError::Unknown)),
-            }
+        match self.stage.fate(raft) {
+            Fate::Open => {}
+            Fate::Committed => self.stage = Stage::Committed,
+            Fate::Lost => self.try_again(now),
+            // The membership shows whether a new member votes.
+            Fate::Unknown if self.is_made() => {}
+            Fate::Unknown => return Some(Err(MembersError::Unknown)),
         }
         if matches!(self.stage, Stage::Committed) || self.is_made() {
             let settled = raft.settled_membership();
@@ -141,8 +148,10 @@ impl Open {
                 return ended;
             }
         }
-        let is_over = now.monotonic >= self.deadline;
-        is_over.then(|| Err(self.ending(raft.membership())))
+        self.request
+            .answer
+            .at_deadline(self.ending(raft.membership()));
+        None
     }
 
     /// Answers the user with this outcome.
@@ -182,7 +191,7 @@ impl Open {
     }
 
     fn try_again(&mut self, now: Now) {
-        let at = now.monotonic.saturating_add(RETRY);
+        let at = after(now, RETRY);
         let is_in_time = at <= self.last_attempt;
         self.stage = Stage::Waiting(if is_in_time { at } else { u64::MAX });
     }
@@ -190,13 +199,14 @@ impl Open {
     /// The error that a refusal stands for, and whether another attempt may succeed.
     fn why(&self, refusal: Refusal) -> (MembersError, bool) {
         match refusal {
-            Refusal::NoLeader | Refusal::Transferring => (MembersError::NoLeader, true),
+            Refusal::NoLeader | Refusal::Transferring | Refusal::ProposerInUse => {
+                (MembersError::NoLeader, true)
+            }
             Refusal::Busy => (MembersError::Busy, true),
             Refusal::DiskFull => (MembersError::DiskFull, self.is_made()),
             Refusal::Change(ChangeError::UnderWay) => (MembersError::UnderWay, true),
-            Refusal::Condition(today) => {
+            Refusal::OtherVersion(found) => {
                 let expected = self.request.expecting.unwrap_or_default();
-                let found = today.members_version.unwrap_or_default();
                 let error = MembersError::OtherVersion { expected, found };
                 (error, self.is_made())
             }
@@ -240,24 +250,33 @@ fn without_us(raft: &Raft) -> Membership {
     members
 }
 
-/// The fate of an entry.
+/// The fate of a step, as the log tells it.
 enum Fate {
     Open,
     Committed,
-    /// It never will be committed: another is in its place, or one of a later term before it.
-    Replaced,
-    /// A snapshot is in its place.
+    /// It never will be committed: another entry is in its place, or one of a later term before it.
+    Lost,
+    /// A snapshot may be in its place.
     Unknown,
 }
 
-fn fate(raft: &Raft, position: Position) -> Fate {
-    let committed = raft.committed();
-    let is_decided = position.index <= committed;
-    match raft.term_at(position.index.min(committed)) {
-        None => Fate::Unknown,
-        Some(term) if is_decided && term == position.term => Fate::Committed,
-        // Terms only rise along a log.
-        Some(term) if is_decided || term > position.term => Fate::Replaced,
-        Some(_) => Fate::Open,
+impl Stage {
+    /// Terms never fall along a log. So a committed entry of a later term ends all hope for a step that hasn't come before it.
+    fn fate(&self, raft: &Raft) -> Fate {
+        match *self {
+            Self::Waiting(_) | Self::Committed => Fate::Open,
+            Self::Sent { term, .. } if raft.term_at(raft.committed()) <= Some(term) => Fate::Open,
+            Self::Sent { committed, .. } if committed < raft.base().index => Fate::Unknown,
+            Self::Sent { .. } => Fate::Lost,
+            Self::Placed(position) => {
+                let is_decided = position.index <= raft.committed();
+                match raft.term_at(position.index.min(raft.committed())) {
+                    None => Fate::Unknown,
+                    Some(term) if is_decided && term == position.term => Fate::Committed,
+                    Some(term) if is_decided || term > position.term => Fate::Lost,
+                    Some(_) => Fate::Open,
+                }
+            }
+        }
     }
 }

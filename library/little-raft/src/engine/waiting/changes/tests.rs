@@ -1,7 +1,8 @@
 use little_raft_core::{Base, Config, Identity, Input, Member, Restored, State};
 
 use super::*;
-use crate::pending::Pending;
+use crate::engine::waiting::deadlines::Deadlines;
+use crate::pending::{Pending, Wait};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -10,7 +11,8 @@ struct Alone {
     raft: Recorded,
     now: Now,
     changes: Changes,
-    tickets: u64,
+    numbers: Numbers,
+    deadlines: Deadlines,
 }
 
 impl Alone {
@@ -38,7 +40,8 @@ impl Alone {
             raft: Recorded::new(raft),
             now: Now::default(),
             changes: Changes::default(),
-            tickets: 0,
+            numbers: Numbers::pair(7).0,
+            deadlines: Deadlines::default(),
         };
         alone.raft.step(alone.now, Input::Wake);
         alone.flush();
@@ -56,6 +59,8 @@ impl Alone {
 
     fn change(&mut self, change: Change) -> Pending<Membership, MembersError> {
         let (answer, pending) = Answer::new();
+        self.deadlines
+            .add(self.now.monotonic + 8 * SECOND, answer.limit());
         let request = ChangeRequest {
             changes: vec![change],
             expecting: None,
@@ -73,20 +78,20 @@ impl Alone {
         self.hear(answers);
     }
 
-    fn ask(&mut self) -> Vec<(u64, Result<Position, Refusal>)> {
-        self.changes.propose(self.now, &mut self.raft, || {
-            self.tickets += 1;
-            self.tickets
-        });
-        self.raft.outputs(self.now).proposed
+    fn ask(&mut self) -> Vec<(u64, Refusal)> {
+        self.changes
+            .send(self.now, &mut self.raft, &mut self.numbers);
+        self.raft.outputs(self.now).refused
     }
 
-    fn hear(&mut self, answers: Vec<(u64, Result<Position, Refusal>)>) {
+    fn hear(&mut self, answers: Vec<(u64, Refusal)>) {
         let (now, mut ended) = (self.now, EndedWaits::default());
-        for answer in answers {
-            self.changes.answered(now, answer, &self.raft, &mut ended);
+        for (number, refusal) in answers {
+            self.changes
+                .refused(now, number, refusal, &self.raft, &mut ended);
         }
         self.changes.look(now, &self.raft, &mut ended);
+        self.deadlines.expire(now.monotonic, &mut ended);
         ended.wake_all();
     }
 }
@@ -119,8 +124,10 @@ fn without_a_leader_nobody_is_woken_to_try_again() {
     let mut alone = Alone::new();
     let _waits = alone.change(Change::SetPriority(ReplicaId(1), 7));
     alone.work();
-    assert!(alone.changes.deadline(true) < SECOND);
-    assert_eq!(alone.changes.deadline(false), 8 * SECOND);
+    assert!(alone.changes.send_at(&alone.raft) < SECOND);
+    let config = alone.raft.config().clone();
+    let leaderless = Raft::new(config, Restored::default(), alone.now).expect("the timing works");
+    assert_eq!(alone.changes.send_at(&leaderless), u64::MAX);
 }
 
 #[test]

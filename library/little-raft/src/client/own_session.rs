@@ -1,4 +1,4 @@
-//! The session under which a replica proposes its own users' commands.
+//! The session under which a client proposes its commands.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -7,7 +7,7 @@ use crate::session::{Once, Session};
 /// The group keeps the responses of a session's newest 1,024 commands. With more open ones, another session is registered.
 const OPEN_MAX: usize = 1_000;
 
-/// The session for the commands of one replica.
+/// The session for the commands of one client.
 #[derive(Debug, Default)]
 pub(crate) struct OwnSession(Mutex<State>);
 

@@ -1,0 +1,286 @@
+//! The fate of a follower's commands, with leaders that these tests play by hand (rule 9).
+
+use little_raft_core::message::Forward;
+use little_raft_core::{Refusal, proposer_of};
+
+use super::*;
+
+const ELECTION: Duration = Duration::from_secs(1);
+
+/// Replica 1, its state machine, and the proposals that it has forwarded.
+struct Follower {
+    engine: Engine<Nothing>,
+    applier: Applier<Nothing>,
+    now: Now,
+    /// The term of its leader, and the last entry that a leader has sent.
+    term: u64,
+    last: Position,
+    forwards: Vec<Forward>,
+}
+
+impl Follower {
+    fn new() -> Self {
+        let mut follower = Self {
+            engine: engine(ELECTION),
+            applier: applier(Membership::default(), &MemoryStorage::new()),
+            now: START,
+            term: 1,
+            last: Position::default(),
+            forwards: Vec::new(),
+        };
+        follower.append(&[], 0);
+        follower
+    }
+
+    fn propose(&mut self, command: &'static str) -> Pending<(), ProposeError> {
+        let (answer, pending) = Answer::new();
+        self.step(Input::Propose(Submission::command(command.into(), answer)));
+        pending
+    }
+
+    /// Takes the proposals that were forwarded since the last call. They must have these commands.
+    fn forwarded<const N: usize>(&mut self, commands: [&str; N]) -> [Forward; N] {
+        let forwards = std::mem::take(&mut self.forwards);
+        let payloads: Vec<_> = forwards.iter().map(|it| &it.proposal.payload).collect();
+        assert_eq!(payloads, commands);
+        forwards.try_into().expect("as many as the commands")
+    }
+
+    /// The leader sends these proposals as entries, and has committed up to this index.
+    fn append(&mut self, forwards: &[&Forward], committed: u64) {
+        let prev = self.last;
+        let entries = forwards.iter().map(|Forward { number, proposal }| {
+            self.last = Position::new(self.last.index + 1, self.term);
+            Entry {
+                position: self.last,
+                proposal: *number,
+                kind: proposal.kind,
+                time: 0,
+                checksum: proposal.checksum,
+                payload: proposal.payload.clone(),
+            }
+        });
+        let append = AppendEntries {
+            stamp: Stamp::default(),
+            prev,
+            committed,
+            compact_to: 0,
+            time: 0,
+            acknowledged: None,
+            entries: entries.collect(),
+        };
+        self.hear(Body::AppendEntries(append));
+    }
+
+    /// Another leader is elected, whose log ends with `last`. Its first entry follows, and is not committed.
+    fn elect(&mut self, last: Position) {
+        (self.term, self.last) = (self.term + 1, last);
+        let proposal = little_raft_core::Proposal::new(EntryKind::Noop, 0, "".into());
+        self.append(
+            &[&Forward {
+                number: 0,
+                proposal,
+            }],
+            0,
+        );
+    }
+
+    fn commit(&mut self) {
+        self.append(&[], self.last.index);
+    }
+
+    fn hear(&mut self, body: Body) {
+        let message = Message {
+            term: self.term,
+            body,
+            ..heartbeat()
+        };
+        self.step(Input::message(message.into()));
+    }
+
+    /// Lets time pass while the leader lives.
+    fn pass(&mut self, time: Duration) {
+        self.now.monotonic = after(self.now, time);
+        self.append(&[], 0);
+    }
+
+    /// Gives an input, and does all work that follows from it.
+    fn step(&mut self, input: Input<Nothing>) {
+        let mut inputs = vec![input];
+        while !inputs.is_empty() || self.engine.deadline() <= self.now.monotonic {
+            inputs
+                .drain(..)
+                .for_each(|it| self.engine.step(self.now, it));
+            self.engine.wake(self.now);
+            let outputs = self.engine.take_outputs(self.now);
+            for message in outputs.messages {
+                if let Body::Forward(forward) = message.body {
+                    self.forwards.push(forward);
+                }
+            }
+            let flushed = |work: LogWork| little_raft_core::Input::Flushed(work.write.number);
+            inputs.extend(outputs.write.map(flushed).map(Input::Raft));
+            for work in outputs
+                .apply
+                .into_iter()
+                .filter(|it| matches!(it, ApplyWork::Batch(_)))
+            {
+                let done = self.applier.run(work).expect("it is applied");
+                inputs.extend(done.applied.map(Input::Applied));
+            }
+            outputs.ended.wake_all();
+        }
+    }
+}
+
+fn ended(pending: Pending<(), ProposeError>) -> Result<(), ProposeError> {
+    assert!(pending.is_ready(), "it still waits");
+    pending.wait()
+}
+
+#[test]
+fn p54_a_command_that_the_next_leader_commits_is_answered_and_not_sent_again() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("a");
+    let [a] = follower.forwarded(["a"]);
+    follower.append(&[&a], 0);
+    follower.elect(follower.last);
+    follower.commit();
+    assert_eq!(ended(pending), Ok(()));
+    follower.forwarded([]);
+}
+
+#[test]
+fn commands_that_died_with_their_leader_go_again_in_their_order_and_before_newer_ones() {
+    let mut follower = Follower::new();
+    let lost = ["a", "b"].map(|command| follower.propose(command));
+    let [old, _] = follower.forwarded(["a", "b"]);
+    follower.elect(Position::default());
+    let newer = follower.propose("c");
+    // The old attempts may still be in the log of a later leader.
+    follower.forwarded([]);
+    follower.commit();
+    let [a, b, c] = follower.forwarded(["a", "b", "c"]);
+    assert!(a.number > old.number);
+    follower.append(&[&a, &b, &c], 4);
+    for pending in lost.into_iter().chain([newer]) {
+        assert_eq!(ended(pending), Ok(()));
+    }
+}
+
+/// Pitfall 55: another entry is committed at the index that the command had.
+#[test]
+fn p55_a_command_whose_entry_was_replaced_does_not_get_the_answer_of_the_other() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("a");
+    let [a] = follower.forwarded(["a"]);
+    follower.append(&[&a], 0);
+    follower.elect(Position::default());
+    follower.commit();
+    assert!(!pending.is_ready());
+    follower.forwarded(["a"]);
+}
+
+#[test]
+fn a_commit_of_the_same_term_says_nothing_about_a_command_on_its_way() {
+    let mut follower = Follower::new();
+    let _waits = ["a", "b"].map(|command| follower.propose(command));
+    let [a, _] = follower.forwarded(["a", "b"]);
+    follower.append(&[&a], 1);
+    follower.forwarded([]);
+}
+
+#[test]
+fn a_lost_message_is_found_by_the_next_proposal_or_by_an_empty_one() {
+    let mut follower = Follower::new();
+    let _waits = ["a", "b", "c"].map(|command| follower.propose(command));
+    let [a, b, c] = follower.forwarded(["a", "b", "c"]);
+    assert_eq!([b.proposal.after, c.proposal.after], [a.number, b.number]);
+    let gap = Body::ForwardRefused(c.number, Refusal::Gap(a.number));
+    follower.hear(gap.clone());
+    let [_, c] = follower.forwarded(["b", "c"]);
+    // A copy of that refusal says nothing about the new attempts.
+    follower.hear(gap);
+    follower.forwarded([]);
+
+    follower.pass(ELECTION);
+    let [probe] = follower.forwarded([""]);
+    assert_eq!(probe.proposal.after, c.number);
+    follower.hear(Body::ForwardRefused(probe.number, Refusal::Gap(a.number)));
+    follower.forwarded(["b", "c"]);
+}
+
+#[test]
+fn a_proposer_that_another_has_drawn_too_is_left_and_its_entries_answer_nobody() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("ours");
+    let [ours] = follower.forwarded(["ours"]);
+    let proposal = little_raft_core::Proposal::command(crc32c::crc32c(b"theirs"), "theirs".into());
+    follower.append(&[&Forward { proposal, ..ours }], 1);
+    assert!(!pending.is_ready());
+    follower.hear(Body::ForwardRefused(ours.number, Refusal::ProposerInUse));
+    follower.pass(RETRY);
+    let [again] = follower.forwarded(["ours"]);
+    assert_ne!(proposer_of(again.number), proposer_of(ours.number));
+}
+
+#[test]
+fn at_its_time_limit_a_command_is_unknown_only_if_a_leader_may_have_it() {
+    let mut follower = Follower::new();
+    let sent = follower.propose("a");
+    follower.elect(Position::default());
+    let unsent = follower.propose("b");
+    follower.pass(EngineConfig::default().timeout);
+    assert_eq!(
+        ended(sent),
+        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+    );
+    assert_eq!(ended(unsent), Err(ProposeError::NoLeader));
+    follower.commit();
+    follower.forwarded(["a"]);
+    assert_eq!(follower.engine.open(), 0);
+}
+
+#[test]
+fn a_command_that_a_snapshot_may_cover_is_unknown_and_not_sent_again() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("a");
+    follower.forwarded(["a"]);
+    follower.elect(Position::default());
+    let base = Base {
+        position: Position::new(9, 2),
+        membership: follower.engine.raft().membership().clone(),
+        ..Base::default()
+    };
+    follower.step(Input::Raft(little_raft_core::Input::SnapshotStored(base)));
+    assert_eq!(
+        ended(pending),
+        Err(ProposeError::Unknown(UnknownCause::Snapshot))
+    );
+    follower.forwarded([]);
+}
+
+#[test]
+fn a_refusal_for_good_ends_the_commands_behind_it_too() {
+    let mut follower = Follower::new();
+    let [first, second, third] = ["a", "b", "c"].map(|command| follower.propose(command));
+    let [_, b, _] = follower.forwarded(["a", "b", "c"]);
+    follower.hear(Body::ForwardRefused(b.number, Refusal::DiskFull));
+    assert!(!first.is_ready());
+    assert_eq!(
+        [second, third].map(ended),
+        [const { Err(ProposeError::DiskFull) }; 2]
+    );
+}
+
+#[test]
+fn commands_beyond_the_bound_are_refused_until_others_are_committed() {
+    let mut follower = Follower::new();
+    let _fit = [(); 15].map(|()| follower.propose("a"));
+    let refused = follower.propose("b");
+    assert_eq!(ended(refused), Err(ProposeError::Busy(Bound::Bytes(4_000))));
+    let [first, ..] = follower.forwarded(["a"; 15]);
+    follower.append(&[&first], 1);
+    let _fits = follower.propose("c");
+    follower.forwarded(["c"]);
+}

@@ -1,0 +1,64 @@
+//! A dead leader costs nobody a call (rule 9): the members that survive it get all their commands applied.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use little_raft::StateMachine;
+
+use super::calls::Call;
+use super::fault::Fault;
+use super::world::World;
+use crate::clock::MILLI;
+use crate::report::Violation;
+
+/// How many commands the survivors get before the leader is lost, and how many after it.
+const COMMANDS: u64 = 4;
+/// The time of each command. Slow disks and split votes may need several elections.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+impl<M: StateMachine<Response: Debug>> World<'_, M> {
+    /// Takes the leader from a group at rest while the others have commands. Only a snapshot may hide the outcome of one.
+    pub(super) fn lose_the_leader(&mut self) -> Result<(), Violation> {
+        let can_be_spared = |leader: &u64| self.checks.are_enough(|it| it != *leader);
+        let Some(leader) = self.leader().filter(can_be_spared) else {
+            return Ok(());
+        };
+        let mut kinds = vec![Fault::Pause, Fault::Kill, Fault::Isolated];
+        kinds.retain(|it| self.faults.allows(*it));
+        let mut survivors = self.members();
+        survivors.retain(|id| *id != leader && !self.seats[id].setup.is_witness);
+        if kinds.is_empty() || survivors.is_empty() {
+            return Ok(());
+        }
+        let (before, kind) = (self.clients.counts, self.random.pick(&kinds));
+        self.give_commands(&survivors)?;
+        self.say(format!("{kind:?} at the leader {leader}"));
+        self.break_down(leader, kind);
+        self.give_commands(&survivors)?;
+        while !self.clients.open.is_empty() {
+            self.pass(10 * MILLI)?;
+        }
+        let now = self.clients.counts;
+        let lost =
+            2 * COMMANDS - (now.applied - before.applied) - (now.overtaken - before.overtaken);
+        if lost > 0 {
+            let text = format!("the loss of leader {leader} cost the others {lost} commands");
+            self.violate("a dead leader costs no call", text);
+        }
+        self.reach("a leader was lost, and no call with it");
+        self.repair(leader);
+        self.start(leader);
+        self.check()
+    }
+
+    fn give_commands(&mut self, survivors: &[u64]) -> Result<(), Violation> {
+        for _ in 0..COMMANDS {
+            let id = self.random.pick(survivors);
+            let call = self.call(id).map(|call| Call::lasting(call, PATIENCE));
+            call.into_iter().for_each(|call| self.give_command(call));
+            let after = self.random.below(2 * MILLI);
+            self.pass(after)?;
+        }
+        Ok(())
+    }
+}
