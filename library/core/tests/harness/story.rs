@@ -1,6 +1,6 @@
 //! A script that becomes a recording for the page. It is played twice: with a known bug, and without it.
 //!
-//! It begins with `title`, `about` and `plant`, which names the bug (`testing/sim/plants.toml`). Then come the commands of scripts
+//! It begins with `title`, `about` and `mutant`, which names the bug (`testing/sim/mutants.toml`). Then come the commands of scripts
 //! (`command.rs`), without transcripts, and
 //! ```text
 //! note English | 中文          explains what comes. The film begins with the first note
@@ -20,20 +20,20 @@ use super::world::World;
 /// The time between the two parts.
 const PAUSE_MS: f64 = 1000.0;
 
-/// Plays a story, with its bug if `LITTLE_RAFT_PLANT` names that. `LITTLE_RAFT_RECORDINGS` is the folder for the recordings, if they are
-/// wanted: there the part with the bug comes first, and then the other one at its end.
+/// Plays a story, with its bug if `LITTLE_RAFT_MUTANT` names that. `LITTLE_RAFT_RECORDINGS` is the folder for the recordings, if they
+/// are wanted: there the part with the bug comes first, and then the other one at its end.
 pub fn record(path: &Path) {
-    let planted = std::env::var("LITTLE_RAFT_PLANT").ok();
-    let planted = planted.as_deref().filter(|plant| !plant.is_empty());
+    let active = std::env::var("LITTLE_RAFT_MUTANT").ok();
+    let active = active.as_deref().filter(|mutant| !mutant.is_empty());
     let file = std::env::var_os("LITTLE_RAFT_RECORDINGS").map(|folder| {
         let name = path.with_extension("json");
         Path::new(&folder).join(name.file_name().expect("a name"))
     });
-    let before = file.as_ref().filter(|_| planted.is_none()).map(|file| {
+    let before = file.as_ref().filter(|_| active.is_none()).map(|file| {
         let text = std::fs::read(file).expect("the part with the bug");
         serde_json::from_slice(&text).expect("a recording")
     });
-    let recording = play(path, planted, before);
+    let recording = play(path, active, before);
     if let (Some(file), Some(recording)) = (file, recording) {
         std::fs::write(file, json(&recording)).expect("a writable folder");
     }
@@ -50,16 +50,16 @@ fn json(recording: &Recording) -> String {
 }
 
 /// Returns the recording with the new frames at its end.
-fn play(path: &Path, planted: Option<&str>, before: Option<Recording>) -> Option<Recording> {
+fn play(path: &Path, active: Option<&str>, before: Option<Recording>) -> Option<Recording> {
     let text = std::fs::read_to_string(path).expect("a readable story");
     let is_line = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let mut lines = text.lines().filter(is_line);
     let mut head = |name| {
         let line = lines.next().and_then(|line| line.strip_prefix(name));
-        line.expect("it begins with title, about and plant")
+        line.expect("it begins with title, about and mutant")
     };
-    let (title, about, plant) = (head("title "), head("about "), head("plant "));
-    if planted.is_some_and(|planted| planted != plant) {
+    let (title, about, mutant) = (head("title "), head("about "), head("mutant "));
+    if active.is_some_and(|active| active != mutant) {
         return None;
     }
     let mut recording = before.unwrap_or_else(|| Recording {
@@ -68,7 +68,7 @@ fn play(path: &Path, planted: Option<&str>, before: Option<Recording>) -> Option
         frames: Vec::new(),
     });
     let begins = recording.frames.last().map_or(0.0, |it| it.time + PAUSE_MS);
-    let frames = film(lines, planted.is_some(), begins);
+    let frames = film(lines, active.is_some(), begins);
     recording.frames.extend(frames);
     Some(recording)
 }
