@@ -22,7 +22,7 @@ use crate::follower::FollowerState;
 use crate::leader::Leader;
 use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Campaign, Event, Position, ReplicaId, VoteRefusal, codec_struct};
+use crate::{Campaign, Position, RaftEvent, ReplicaId, VoteRefusal, codec_struct};
 
 /// The state of a candidate or pre-candidate.
 #[derive(Clone, Debug, Hash)]
@@ -49,7 +49,7 @@ impl Raft {
             self.become_follower(self.common.term, None);
         }
         if self.common.may_campaign() {
-            self.common.out.events.push(Event::Campaigns(silence));
+            self.common.out.events.push(RaftEvent::Campaigns(silence));
             self.become_pre_candidate();
         }
     }
@@ -234,7 +234,7 @@ impl Raft {
     pub(crate) fn handle_timeout_now(&mut self, from: ReplicaId) {
         let common = &self.common;
         if common.leader == Some(from) && common.is_fit() && common.may_campaign() {
-            let transfer = Event::Campaigns(Campaign::Transfer(from));
+            let transfer = RaftEvent::Campaigns(Campaign::Transfer(from));
             self.common.out.events.push(transfer);
             self.become_candidate(VoteKind::Transfer);
         }
@@ -279,7 +279,7 @@ impl Common {
     }
 
     fn report_refusal(&mut self, candidate: ReplicaId, reason: VoteRefusal) {
-        let event = Event::VoteRefused(candidate, reason);
+        let event = RaftEvent::VoteRefused(candidate, reason);
         self.out.events.push(event);
     }
 

@@ -48,7 +48,7 @@ pub struct Outputs {
     /// The replies of followers to pieces of a snapshot. [`Raft::followers`](crate::Raft::followers) says who needs one.
     pub snapshot_replies: Vec<(ReplicaId, InstallSnapshotReply)>,
     /// News for an observer.
-    pub events: Vec<Event>,
+    pub events: Vec<RaftEvent>,
 }
 
 /// Something to make durable as a whole.
@@ -176,7 +176,7 @@ pub enum State {
 /// News for an observer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum Event {
+pub enum RaftEvent {
     /// The term, its leader or this replica's state changed.
     Leadership {
         /// The term.

@@ -17,8 +17,8 @@ use crate::reads::Reads;
 use crate::standing::{Peer, Standing};
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Config, ConfigError, Event, IgnoreReason, Input, Message, Now, Outputs, Position, ReplicaId,
-    Restored, State, Timing, codec_enum, codec_struct,
+    Config, ConfigError, IgnoreReason, Input, Message, Now, Outputs, Position, RaftEvent,
+    ReplicaId, Restored, State, Timing, codec_enum, codec_struct,
 };
 
 /// The most that one message raises the term.
@@ -272,7 +272,7 @@ impl Raft {
             return;
         };
         if let Some(reason) = leader.reason_to_step_down(common) {
-            common.out.events.push(Event::SteppedDown(reason));
+            common.out.events.push(RaftEvent::SteppedDown(reason));
             common.check_own_removal();
             self.become_follower(self.common.term, None);
         } else {
@@ -294,7 +294,10 @@ impl Raft {
         }
         match self.common.admit(&message) {
             Err(reason) => {
-                self.common.out.events.push(Event::Ignored(from, reason));
+                self.common
+                    .out
+                    .events
+                    .push(RaftEvent::Ignored(from, reason));
                 if reason == IgnoreReason::FormerBoot {
                     self.common.tell_later_start(from);
                 }
@@ -337,13 +340,13 @@ impl Raft {
         if term > self.common.term {
             self.if_leader(|leader, common| {
                 let reason = leader.reason_to_follow(from);
-                common.out.events.push(Event::SteppedDown(reason));
+                common.out.events.push(RaftEvent::SteppedDown(reason));
             });
         }
         let is_first = self.common.term == 0 && is_from_leader && term < PLAUSIBLE_MAX;
         if self.common.is_distant(term) && !is_first {
             self.become_follower(self.common.term + TERM_STEP_MAX, None);
-            let event = Event::Ignored(from, IgnoreReason::DistantTerm);
+            let event = RaftEvent::Ignored(from, IgnoreReason::DistantTerm);
             self.common.out.events.push(event);
             return false;
         }
@@ -419,7 +422,7 @@ impl Common {
     fn report_leadership(&mut self, state: State) {
         let (term, leader) = (self.term, self.leader);
         if self.reported.replace((term, leader, state)) != Some((term, leader, state)) {
-            self.out.events.push(Event::Leadership {
+            self.out.events.push(RaftEvent::Leadership {
                 term,
                 leader,
                 state,

@@ -9,7 +9,7 @@ use crate::leader::Leader;
 use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
 use crate::progress::{Progress, ProgressState};
 use crate::raft::Common;
-use crate::{Entry, Event, Fetch, Leases, Position, ReplicaId};
+use crate::{Entry, Fetch, Leases, Position, RaftEvent, ReplicaId};
 
 impl Leader {
     /// Sends each follower the entries that it lacks, within the limits for messages in flight.
@@ -112,7 +112,7 @@ impl Leader {
                     let conflict = common.log.find_conflict_by_term(hint).index;
                     progress.become_probe(prev.min(conflict + 1));
                     if let Some(at) = progress.lost_up_to(common.term, hint) {
-                        common.out.events.push(Event::LostEntries(from, at));
+                        common.out.events.push(RaftEvent::LostEntries(from, at));
                     }
                 }
             }
@@ -136,7 +136,7 @@ impl Leader {
         if index > progress.match_index {
             progress.progress_at = common.now.monotonic;
             let is_first = progress.match_index == 0;
-            let event = is_first.then_some(Event::Matches(from));
+            let event = is_first.then_some(RaftEvent::Matches(from));
             common.out.events.extend(event);
         }
         progress.update_match_index(index, common.log.base().index);

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use crate::leader::Leader;
 use crate::raft::Common;
-use crate::{Event, Membership, ReplicaId};
+use crate::{Membership, RaftEvent, ReplicaId};
 
 impl Membership {
     /// Whether `id` can serve as a leader: it votes, by its current or next role, and is no witness.
@@ -83,7 +83,7 @@ impl Common {
         if own.is_some_and(|member| {
             member.witness != self.config.witness && member.may_be(self.config.incarnation)
         }) {
-            self.out.events.push(Event::WitnessMismatch);
+            self.out.events.push(RaftEvent::WitnessMismatch);
         }
     }
 }

@@ -5,7 +5,7 @@ mod text;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use little_raft_core::{Campaign, Event as RaftEvent, IgnoreReason, StepDown, VoteRefusal};
+pub use little_raft_core::{Campaign, IgnoreReason, RaftEvent, StepDown, VoteRefusal};
 use little_raft_core::{Membership, Position, ReplicaId};
 
 use crate::error::StopReason;
@@ -97,31 +97,34 @@ impl Observer {
     }
 
     fn log(&self, event: &Event) {
-        use RaftEvent as Raft;
         let id = self.id;
         match event {
             // These happen all the time.
             Event::Stage(..) | Event::Flushed(_) | Event::RoundTrip(..) => {}
             Event::Sent(..) | Event::Received(..) | Event::Unreachable(_) => {}
             // The reason to stop follows, and says more.
-            Event::Raft(Raft::Removed | Raft::Diverged(_) | Raft::WitnessMismatch) => {}
+            Event::Raft(
+                RaftEvent::Removed | RaftEvent::Diverged(_) | RaftEvent::WitnessMismatch,
+            ) => {}
             // A replica that is cut off campaigns again and again, and the others refuse it each time.
             Event::Raft(
-                Raft::VoteRefused(..)
-                | Raft::Campaigns(Campaign::Silence(None, _))
-                | Raft::Matches(_),
+                RaftEvent::VoteRefused(..)
+                | RaftEvent::Campaigns(Campaign::Silence(None, _))
+                | RaftEvent::Matches(_),
             ) => {
                 tracing::debug!(%id, "{event}");
             }
-            Event::Raft(Raft::Replaced(_) | Raft::LostEntries(..)) => {
+            Event::Raft(RaftEvent::Replaced(_) | RaftEvent::LostEntries(..)) => {
                 tracing::error!(%id, "{event}");
             }
             Event::Stopped(reason) if reason.is_failure() => tracing::error!(%id, "{event}"),
             Event::Stopped(StopReason::Requested) => {}
-            Event::Raft(Raft::SteppedDown(StepDown::Transferred(_) | StepDown::NotAVoter)) => {
+            Event::Raft(RaftEvent::SteppedDown(StepDown::Transferred(_) | StepDown::NotAVoter)) => {
                 tracing::info!(%id, "{event}");
             }
-            Event::Raft(Raft::SteppedDown(_) | Raft::Ignored(..) | Raft::Outnumbered) => {
+            Event::Raft(
+                RaftEvent::SteppedDown(_) | RaftEvent::Ignored(..) | RaftEvent::Outnumbered,
+            ) => {
                 tracing::warn!(%id, "{event}");
             }
             Event::DiskFull | Event::Setback(_) => tracing::warn!(%id, "{event}"),

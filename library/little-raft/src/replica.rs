@@ -4,9 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_core::{Codec, ConfigError, EntryKind, Member, Membership, ReplicaId, Timing};
+use little_raft_core::{
+    Codec, ConfigError, EntryKind, Input, Member, Membership, ReplicaId, Timing,
+};
 
-use crate::engine::{ChangeRequest, Input, SessionCommand, Submission, TransferRequest, Waiter};
+use crate::engine::{
+    ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
+};
 use crate::error::{
     MembersError, ProposeError, ReadError, SnapshotError, StopReason, TransferError,
 };
@@ -118,7 +122,7 @@ impl<M: StateMachine> Replica<M> {
         } else {
             let payload = SessionCommand::Register.to_bytes();
             let proposal = Submission::new(EntryKind::Session, payload, waiter);
-            self.handle.runtime.input(Input::Propose(proposal));
+            self.handle.runtime.input(EngineInput::Propose(proposal));
         }
         pending
     }
@@ -152,7 +156,7 @@ impl<M: StateMachine> Replica<M> {
             let error = ProposeError::TooLarge { bytes, bytes_max };
             proposal.waiter.fail(error);
         } else {
-            self.handle.runtime.input(Input::Propose(proposal));
+            self.handle.runtime.input(EngineInput::Propose(proposal));
         }
     }
 
@@ -167,7 +171,7 @@ impl<M: StateMachine> Replica<M> {
         let (answer, pending) = Answer::new();
         let look = |machine: &M, _| look(machine);
         let task = Box::new(Look { look, answer });
-        self.handle.runtime.input(Input::Read(task));
+        self.handle.runtime.input(EngineInput::Read(task));
         pending
     }
 
@@ -210,7 +214,9 @@ impl<M: StateMachine> Replica<M> {
         let (answer, pending) = Answer::new();
         let look = |machine: &M, _| look(machine);
         let task = Box::new(Look { look, answer });
-        self.handle.runtime.input(Input::ReadAtLeast(index, task));
+        self.handle
+            .runtime
+            .input(EngineInput::ReadAtLeast(index, task));
         pending
     }
 
@@ -296,7 +302,10 @@ impl<M: StateMachine> Replica<M> {
         let (bytes, bytes_max) = (question.len(), QUESTION_BYTES_MAX);
         match bytes > bytes_max {
             true => answer.send(Err(ReadError::TooLong { bytes, bytes_max })),
-            false => self.handle.runtime.input(Input::Ask(question, answer)),
+            false => self
+                .handle
+                .runtime
+                .input(EngineInput::Ask(question, answer)),
         }
         pending
     }
@@ -418,8 +427,8 @@ impl<M: StateMachine> Replica<M> {
     /// When they can't work together; nothing changes then.
     pub fn set_timing(&self, timing: Timing) -> Result<(), ConfigError> {
         timing.check()?;
-        let input = little_raft_core::Input::SetTiming(timing);
-        self.handle.runtime.input(Input::Raft(input));
+        let input = Input::SetTiming(timing);
+        self.handle.runtime.input(EngineInput::Raft(input));
         Ok(())
     }
 
@@ -447,7 +456,7 @@ impl<M: StateMachine> Replica<M> {
         match self.status().check_transfer(to) {
             Ok(()) => {
                 let request = TransferRequest { to, answer };
-                let input = Input::TransferLeadership(request);
+                let input = EngineInput::TransferLeadership(request);
                 self.handle.runtime.input(input);
             }
             Err(error) => answer.send(Err(error)),
@@ -490,7 +499,7 @@ impl<M: StateMachine> Replica<M> {
             awaits_voters,
             answer,
         };
-        let input = Input::ChangeMembers(Box::new(request));
+        let input = EngineInput::ChangeMembers(Box::new(request));
         self.handle.runtime.input(input);
         pending
     }

@@ -11,7 +11,7 @@ use common::{Bound, Dir, Group, Journal, members, outcome, stop, timing, until};
 use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::MemoryStorage;
 use little_raft::error::{StopReason, StorageError};
-use little_raft::event::{Campaign, RaftEvent as Raft, StepDown, VoteRefusal};
+use little_raft::event::{Campaign, RaftEvent, StepDown, VoteRefusal};
 use little_raft::event::{Event, Stage};
 use little_raft::record;
 use little_raft::status::State;
@@ -67,22 +67,25 @@ fn elections_say_why_they_began_and_how_the_last_leader_ended() {
         let next = outcome(group.at(leader).transfer_leadership(None)).ok()?.0;
         // On a busy machine, the leader may have given up before its successor was elected.
         let is_told = told.has(|by, event| {
-            by == leader && matches!(event, Event::Raft(Raft::SteppedDown(StepDown::Transferred(to))) if to.0 == next)
+            by == leader && matches!(event, Event::Raft(RaftEvent::SteppedDown(StepDown::Transferred(to))) if to.0 == next)
         });
         is_told.then_some((leader, next))
     });
     told.await_from(next, "the transfer", |event| {
-        matches!(event, Event::Raft(Raft::Campaigns(Campaign::Transfer(from))) if from.0 == first)
+        matches!(event, Event::Raft(RaftEvent::Campaigns(Campaign::Transfer(from))) if from.0 == first)
     });
 
     // On a busy machine, another one may lead by now.
     let next = group.leader();
     group.hub.isolate(next);
     told.await_from(next, "the loss of its followers", |event| {
-        matches!(event, Event::Raft(Raft::SteppedDown(StepDown::NoContact)))
+        matches!(
+            event,
+            Event::Raft(RaftEvent::SteppedDown(StepDown::NoContact))
+        )
     });
     told.await_any("an election after a silence", |by, event| {
-        let Event::Raft(Raft::Campaigns(Campaign::Silence(Some(leader), time))) = event else {
+        let Event::Raft(RaftEvent::Campaigns(Campaign::Silence(Some(leader), time))) = event else {
             return false;
         };
         (by != next && leader.0 == next) && *time >= timing().election
@@ -94,7 +97,8 @@ fn elections_say_why_they_began_and_how_the_last_leader_ended() {
         group.hub.cut(other, next);
     }
     told.await_any("a refused vote", |by, event| {
-        let Event::Raft(Raft::VoteRefused(to, VoteRefusal::HasLeader(Some(leader)))) = event else {
+        let Event::Raft(RaftEvent::VoteRefused(to, VoteRefusal::HasLeader(Some(leader)))) = event
+        else {
             return false;
         };
         by != next && to.0 == next && leader.0 != next
@@ -284,7 +288,7 @@ fn the_records_of_all_replicas_make_one_story() {
             let story = record::timeline(&[1, 2, 3].map(data_dir)).ok()?;
             assert!(story.is_sorted_by_key(|happened| happened.time));
             story.iter().find_map(|happened| match happened.event {
-                Event::Raft(Raft::Leadership {
+                Event::Raft(RaftEvent::Leadership {
                     term,
                     state: State::Leader,
                     ..

@@ -7,7 +7,7 @@ mod tests;
 use std::time::Duration;
 
 use little_raft::ReplicaId;
-use little_raft::event::{Event, RaftEvent as Raft, VoteRefusal};
+use little_raft::event::{Event, RaftEvent, VoteRefusal};
 use little_raft::status::State;
 use little_raft_page::frame::{Happened, Kind, Text};
 
@@ -23,7 +23,7 @@ pub fn happened(time: impl FnOnce() -> f64, replica: ReplicaId, event: &Event) -
         kind,
         is_cause: matches!(
             event,
-            Event::Raft(Raft::Campaigns(_) | Raft::SteppedDown(_))
+            Event::Raft(RaftEvent::Campaigns(_) | RaftEvent::SteppedDown(_))
         ),
         text: Text {
             en: event.to_string(),
@@ -34,26 +34,26 @@ pub fn happened(time: impl FnOnce() -> f64, replica: ReplicaId, event: &Event) -
 
 fn kind(event: &Event) -> Option<Kind> {
     Some(match event {
-        Event::Raft(Raft::Matches(_)) => return None,
+        Event::Raft(RaftEvent::Matches(_)) => return None,
         // The reason for a campaign is told, and then who leads. These come in between.
-        Event::Raft(Raft::Leadership {
+        Event::Raft(RaftEvent::Leadership {
             state: State::PreCandidate,
             ..
         }) => return None,
-        Event::Raft(Raft::Leadership {
+        Event::Raft(RaftEvent::Leadership {
             state: State::Follower,
             leader: None,
             ..
         }) => return None,
         // Founders do so until they have heard of each other.
-        Event::Raft(Raft::VoteRefused(_, VoteRefusal::NoPart)) => return None,
+        Event::Raft(RaftEvent::VoteRefused(_, VoteRefusal::NoPart)) => return None,
         Event::Raft(
-            Raft::Leadership { .. }
-            | Raft::Campaigns(_)
-            | Raft::VoteRefused(..)
-            | Raft::SteppedDown(_),
+            RaftEvent::Leadership { .. }
+            | RaftEvent::Campaigns(_)
+            | RaftEvent::VoteRefused(..)
+            | RaftEvent::SteppedDown(_),
         ) => Kind::Election,
-        Event::Members(_) | Event::Raft(Raft::Removed) => Kind::Members,
+        Event::Members(_) | Event::Raft(RaftEvent::Removed) => Kind::Members,
         Event::SnapshotTaken(_) | Event::SnapshotSent(_) | Event::SnapshotReceived(..) => {
             Kind::Data
         }

@@ -1,6 +1,6 @@
 //! A key-value, config and service-discovery server on Little Raft that etcd clients use unchanged.
 //!
-//! [`store`] is the replicated state machine, [`api`] answers clients, and [`engine`] is the replica between them. [`serve`] starts
+//! [`store`] is the replicated state machine, [`api`] answers clients, and [`node`] is the replica between them. [`serve`] starts
 //! them all. Each module uses only those below it, in the order of `ARCHITECTURE.md`.
 
 pub mod api;
@@ -8,9 +8,9 @@ pub mod backup;
 pub mod command;
 pub mod config;
 pub mod data_dir;
-pub mod engine;
 pub mod happened;
 pub mod metrics;
+pub mod node;
 pub mod play;
 mod port;
 pub mod recover;

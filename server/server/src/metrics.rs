@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use little_raft::ReplicaId;
 use little_raft::Status;
 use little_raft::event::Event;
-use little_raft::event::{Campaign, RaftEvent as Raft};
+use little_raft::event::{Campaign, RaftEvent};
 use little_raft::members::Role;
 use little_raft::status::State;
 use little_raft_api::ETCD_VERSION;
@@ -253,14 +253,14 @@ impl Metrics {
             Event::RoundTrip(to, time) => {
                 self.peers.get(*to).round_trips.observe(time.as_secs_f64());
             }
-            Event::Raft(Raft::Leadership { leader, .. }) => {
+            Event::Raft(RaftEvent::Leadership { leader, .. }) => {
                 let leader = leader.map_or(0, |leader| leader.0);
                 let before = self.leader.swap(leader, Ordering::Relaxed);
                 if leader != 0 && leader != before {
                     self.leader_changes.inc();
                 }
             }
-            Event::Raft(Raft::Campaigns(cause)) => {
+            Event::Raft(RaftEvent::Campaigns(cause)) => {
                 let cause = match cause {
                     Campaign::Transfer(_) => "transfer",
                     _ => "silence",

@@ -31,8 +31,8 @@ use crate::config::{
     self, Address, AuthToken, Config, ConfigError, Content, ServeArgs, environment,
 };
 use crate::data_dir::{self, DirError, log_dir, store_file};
-use crate::engine::{self, Engine};
 use crate::metrics::Metrics;
+use crate::node::{self, Node};
 use crate::port::connections::{self, Clients};
 use crate::port::http;
 use crate::port::listener::{Listener, listen};
@@ -331,15 +331,15 @@ async fn serve_store(
     let announcing = tokio::spawn(announcing);
     tokio::spawn({
         let (api, stopping) = (Arc::clone(&api), stopping.clone());
-        async move { api.views.run(|| api.engine.status(), stopping).await }
+        async move { api.views.run(|| api.node.status(), stopping).await }
     });
     tokio::spawn({
         let (api, stopping) = (Arc::clone(&api), stopping.clone());
-        async move { api.endings.follow(&api.engine, stopping).await }
+        async move { api.endings.follow(&api.node, stopping).await }
     });
     let ending_leases = tokio::spawn({
         let api = Arc::clone(&api);
-        async move { lessor::run(&api.engine, &api.reader).await }
+        async move { lessor::run(&api.node, &api.reader).await }
     });
     let compacting = config.retention.map(|retention| {
         let compacting = compactor::run(Arc::clone(&api), retention);
@@ -356,7 +356,7 @@ async fn serve_store(
         compacting.abort();
     }
     // It may fail only now, when it writes what is left.
-    let stopped = api.engine.stop().await;
+    let stopped = api.node.stop().await;
     // The store knows better than the replica why the replica had to stop.
     match api.reader.failure() {
         Some(error) => Err(error.into()),
@@ -368,7 +368,7 @@ async fn serve_store(
 /// notice a failed store only at the next write.
 async fn ended(api: &Api) -> StopReason {
     tokio::select! {
-        reason = api.engine.ended() => reason,
+        reason = api.node.ended() => reason,
         error = api.reader.failed() => {
             tracing::error!(%error, "the store can't go on");
             StopReason::Machine(error.to_string().into())
@@ -400,7 +400,7 @@ async fn witness(
         async move { views.run(status, stopping).await }
     });
     tracing::info!(id = %config.id, "a witness: it votes, and has no data");
-    let ended = engine::ended(witness.replica.watch_status());
+    let ended = node::ended(witness.replica.watch_status());
     let routers = Arc::clone(&witness).routers();
     let ended = serve_all(config, routers, ended, ports, stopping).await;
     let stopped = witness.replica.stop().await;
@@ -423,7 +423,7 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
         hub,
         endings: Endings::default(),
         reader,
-        engine: Engine::new(
+        node: Node::new(
             replica,
             config.request_bytes_max,
             Arc::clone(&metrics),

@@ -134,7 +134,7 @@ codec_enum! {
         Accepting(accepting) = 13, TransferLeadership(to) = 14
     }
     Apply as "batch" { Nothing = 0, Entries(slices) = 1, Stored { first, last } = 2 }
-    Event as "event" {
+    RaftEvent as "event" {
         Leadership { term, leader, state } = 0, Campaigns(campaign) = 1, VoteRefused(candidate, reason) = 2,
         SteppedDown(reason) = 3, Removed = 4, Replaced(version) = 5, Diverged(at) = 6, Outnumbered = 7, Matches(member) = 8,
         LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11

@@ -16,7 +16,7 @@
 
 use crate::message::Body;
 use crate::raft::Common;
-use crate::{Event, Identity, ReplicaId};
+use crate::{Identity, RaftEvent, ReplicaId};
 
 /// A replica with a number that is too low takes one that is up to four seconds above the latest. Two copies that do so at once get
 /// different ones.
@@ -50,7 +50,7 @@ impl Common {
         if is_later(boot, self.config.boot) {
             let step = 1 + self.random.below(STEP_MAX);
             self.config.boot = boot.wrapping_add(step);
-            self.out.events.push(Event::Outnumbered);
+            self.out.events.push(RaftEvent::Outnumbered);
         }
     }
 }

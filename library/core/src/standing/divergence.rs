@@ -18,7 +18,7 @@
 
 use super::Standing;
 use crate::raft::{Common, Raft};
-use crate::{Event, Position};
+use crate::{Position, RaftEvent};
 
 impl Common {
     /// Whether an entry at this position can't be in the same log as the committed entries here.
@@ -33,7 +33,7 @@ impl Common {
             .standing
             .diverged_at()
             .filter(|_| self.disk.is_hard_state_durable());
-        self.out.events.extend(durable.map(Event::Diverged));
+        self.out.events.extend(durable.map(RaftEvent::Diverged));
     }
 }
 

@@ -19,7 +19,7 @@ use super::Standing;
 use crate::config::nanos;
 use crate::message::Body;
 use crate::raft::Common;
-use crate::{Event, ReplicaId};
+use crate::{RaftEvent, ReplicaId};
 
 impl Common {
     /// Begins to ask the other founders, if this replica has no data and has never voted.
@@ -90,7 +90,7 @@ impl Common {
     /// Reports that another data directory has this replica's id, if that is so.
     pub(crate) fn report_replacement(&mut self) {
         let replaced_in = self.standing.replaced_in();
-        self.out.events.extend(replaced_in.map(Event::Replaced));
+        self.out.events.extend(replaced_in.map(RaftEvent::Replaced));
     }
 
     /// Lets this replica take part again, once a committed membership has its id for this data directory.

@@ -17,7 +17,7 @@
 //! it, nobody notices the loss. Then `divergence.rs` keeps the last copy.
 
 use crate::raft::Common;
-use crate::{Event, Position};
+use crate::{Position, RaftEvent};
 
 impl Common {
     /// Notes what this replica has acknowledged to the leader of this term, as that one remembers it.
@@ -35,7 +35,7 @@ impl Common {
         if let Some(at) = lost_up_to {
             // It may also have lost its vote in this term. A vote for the leader harms nobody.
             self.vote = self.vote.or(self.leader);
-            let event = Event::LostEntries(self.config.id, at);
+            let event = RaftEvent::LostEntries(self.config.id, at);
             self.out.events.push(event);
         }
     }

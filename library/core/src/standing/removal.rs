@@ -6,7 +6,7 @@
 use super::Standing;
 use crate::message::Body;
 use crate::raft::Common;
-use crate::{Event, Member, ReplicaId};
+use crate::{Member, RaftEvent, ReplicaId};
 
 impl Member {
     /// Whether this member may be the replica with its id and this data directory. It may also be an earlier replica with
@@ -71,6 +71,6 @@ impl Common {
             // It must not get the right to vote by this.
             Standing::Bootstrapping { .. } | Standing::Wiped { .. } => {}
         }
-        self.out.events.push(Event::Removed);
+        self.out.events.push(RaftEvent::Removed);
     }
 }

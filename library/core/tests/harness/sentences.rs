@@ -2,7 +2,7 @@
 
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 use little_raft_core::{
-    ChangeError, Entry, EntryKind, Event, Member, Position, Refusal, Role, State, StepDown,
+    ChangeError, Entry, EntryKind, Member, Position, RaftEvent, Refusal, Role, State, StepDown,
     VoteRefusal,
 };
 use little_raft_page::frame::{self, Kind, Part, Text};
@@ -52,9 +52,9 @@ pub fn kind(body: &Body) -> &'static str {
 }
 
 /// Returns what a film tells of an event. The page shows who follows whom, and who asks for pre-votes.
-pub fn event(event: &Event) -> Option<(Kind, Text)> {
+pub fn event(event: &RaftEvent) -> Option<(Kind, Text)> {
     let (en, zh) = match event {
-        Event::Leadership { term, state, .. } => match state {
+        RaftEvent::Leadership { term, state, .. } => match state {
             State::Leader => (
                 format!("leads in term {term}"),
                 format!("成为任期 {term} 的领导者"),
@@ -65,18 +65,18 @@ pub fn event(event: &Event) -> Option<(Kind, Text)> {
             ),
             State::PreCandidate | State::Follower => return None,
         },
-        Event::VoteRefused(candidate, reason) => {
+        RaftEvent::VoteRefused(candidate, reason) => {
             let (candidate, (en, zh)) = (name(candidate.0), refusal(*reason)?);
             (
                 format!("refuses its vote to {candidate}: {en}"),
                 format!("拒绝投票给 {candidate}：{zh}"),
             )
         }
-        Event::SteppedDown(StepDown::HigherTerm(by)) => (
+        RaftEvent::SteppedDown(StepDown::HigherTerm(by)) => (
             format!("steps down: {} has a higher term", name(by.0)),
             format!("不再担任领导者：{} 的任期更高", name(by.0)),
         ),
-        Event::Diverged(at) => {
+        RaftEvent::Diverged(at) => {
             let text = Text {
                 en: format!(
                     "finds that the leader has another entry {} than is committed here",

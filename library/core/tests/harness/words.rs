@@ -2,7 +2,7 @@
 
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 use little_raft_core::{
-    Campaign, Entry, EntryKind, Event, Membership, Message, Position, Refusal, Role, State,
+    Campaign, Entry, EntryKind, Membership, Message, Position, RaftEvent, Refusal, Role, State,
     VoteRefusal, Write,
 };
 
@@ -164,9 +164,9 @@ pub fn members(membership: &Membership) -> String {
     format!("members {}: {}", membership.version, parts.join(", "))
 }
 
-pub fn event(event: &Event) -> String {
+pub fn event(event: &RaftEvent) -> String {
     match event {
-        Event::Leadership {
+        RaftEvent::Leadership {
             term,
             leader,
             state,
@@ -177,22 +177,22 @@ pub fn event(event: &Event) -> String {
             (State::Follower, Some(leader)) => format!("follows {leader}, term {term}"),
             (State::Follower, None) => format!("follows nobody, term {term}"),
         },
-        Event::Campaigns(reason) => match reason {
+        RaftEvent::Campaigns(reason) => match reason {
             Campaign::Silence(None, _) => "campaigns, having no leader".into(),
             Campaign::Silence(Some(leader), _) => format!("campaigns, as {leader} is silent"),
             other => format!("campaigns: {other:?}"),
         },
-        Event::VoteRefused(candidate, reason) => match reason {
+        RaftEvent::VoteRefused(candidate, reason) => match reason {
             VoteRefusal::HasLeader(Some(leader)) => format!("refuses {candidate} for {leader}"),
             other => format!("refuses {candidate}: {other:?}"),
         },
-        Event::SteppedDown(reason) => format!("steps down: {reason:?}"),
-        Event::Removed => "is removed".into(),
-        Event::Replaced(version) => format!("is replaced in members {version}"),
-        Event::Diverged(at) => format!("has another entry than {at}"),
-        Event::Outnumbered => "takes a higher start number".into(),
-        Event::LostEntries(id, at) => format!("notices that {id} has lost entries up to {at}"),
-        Event::Ignored(from, reason) => format!("ignores {from}: {reason:?}"),
+        RaftEvent::SteppedDown(reason) => format!("steps down: {reason:?}"),
+        RaftEvent::Removed => "is removed".into(),
+        RaftEvent::Replaced(version) => format!("is replaced in members {version}"),
+        RaftEvent::Diverged(at) => format!("has another entry than {at}"),
+        RaftEvent::Outnumbered => "takes a higher start number".into(),
+        RaftEvent::LostEntries(id, at) => format!("notices that {id} has lost entries up to {at}"),
+        RaftEvent::Ignored(from, reason) => format!("ignores {from}: {reason:?}"),
         other => format!("{other:?}"),
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use little_raft_core::message::{Body, Class};
-use little_raft_core::{Apply, Event, Input, Message, State};
+use little_raft_core::{Apply, Input, Message, RaftEvent, State};
 
 use super::film::Film;
 use super::machine::Machine;
@@ -150,14 +150,14 @@ impl World {
         let outputs = self.machine(id).outputs();
         let mut inputs = Vec::new();
         // Each new leader finds where the logs match.
-        let is_told = |event: &&Event| !matches!(event, Event::Matches(_));
+        let is_told = |event: &&RaftEvent| !matches!(event, RaftEvent::Matches(_));
         for event in outputs.events.iter().filter(is_told) {
             let line = format!("{id} {}", words::event(event));
             self.film_event(id, sentences::event(event));
             match event {
                 // Each leader reports this once for each follower.
-                Event::Matches(_) => {}
-                Event::Campaigns(_) | Event::VoteRefused(..) => self.say_detail(line),
+                RaftEvent::Matches(_) => {}
+                RaftEvent::Campaigns(_) | RaftEvent::VoteRefused(..) => self.say_detail(line),
                 _ => self.say(line),
             }
         }

@@ -9,19 +9,20 @@ use std::mem;
 
 use little_raft_core::message::Body;
 use little_raft_core::{
-    self as core, Apply, Codec, EntryKind, IgnoreReason, Message, Now, Position, ReplicaId, Write,
+    Apply, Codec, EntryKind, IgnoreReason, Input, Message, Now, Position, RaftEvent, ReplicaId,
+    Write,
 };
 
 use self::duties::Duties;
 use crate::engine::config::EngineConfig;
-use crate::engine::inputs::{Input, TransferRequest};
+use crate::engine::inputs::{EngineInput, TransferRequest};
 use crate::engine::log_writer::LogWork;
 use crate::engine::machine::applier::{Applied, ApplyWork, Batch};
 use crate::engine::machine::digests::DigestCommand;
 use crate::engine::machine::group_clock::GroupClock;
 use crate::engine::moves::Moves;
 use crate::engine::observed::news::News;
-use crate::engine::outputs::{Outputs, reason_to_stop};
+use crate::engine::outputs::{EngineOutputs, reason_to_stop};
 use crate::engine::recorded::Recorded;
 use crate::engine::snapshots::compaction::Compaction;
 use crate::engine::snapshots::files::FileWork;
@@ -67,30 +68,32 @@ pub struct Engine<M: StateMachine> {
     compaction: Compaction,
     snapshot_sender: SnapshotSender,
     news: News,
-    outputs: Outputs<M>,
+    outputs: EngineOutputs<M>,
 }
 
 impl<M: StateMachine> Engine<M> {
     /// Takes in one thing that happened. Any number of inputs may be given before the
     /// [outputs](Self::take_outputs) are taken: what they have in common is then done once.
-    pub fn step(&mut self, now: Now, input: Input<M>) {
+    pub fn step(&mut self, now: Now, input: EngineInput<M>) {
         let now = self.clock.tick(now);
         match input {
-            Input::Propose(submission) => self.propose(now, submission),
-            Input::Read(task) => self.read(now, None, task),
-            Input::ReadAtLeast(index, task) => self.read(now, Some(index), task),
-            Input::Ask(question, answer) => self.ask_leader(now, question, answer),
-            Input::ChangeMembers(change) => self.change_members(now, *change),
-            Input::TransferLeadership(request) => self.transfer_leadership(now, request),
-            Input::Applied(applied) => self.applied(now, applied),
-            Input::SnapshotSaved(base) => self.snapshot_saved(now, base),
-            Input::PieceStored(piece) => self.piece_stored(now, piece),
-            Input::Reading(to, reading) => self.handle_reading(now, to, reading),
-            Input::Found(id, address) => self.moves.found(now, &self.raft, id, address),
-            Input::Refused(refused) => self.refused(refused),
-            Input::Skip(command) => self.propose_own(now, EntryKind::Skip, command.to_bytes()),
-            Input::Raft(core::Input::Message(message)) => self.message(now, message),
-            Input::Raft(input) => {
+            EngineInput::Propose(submission) => self.propose(now, submission),
+            EngineInput::Read(task) => self.read(now, None, task),
+            EngineInput::ReadAtLeast(index, task) => self.read(now, Some(index), task),
+            EngineInput::Ask(question, answer) => self.ask_leader(now, question, answer),
+            EngineInput::ChangeMembers(change) => self.change_members(now, *change),
+            EngineInput::TransferLeadership(request) => self.transfer_leadership(now, request),
+            EngineInput::Applied(applied) => self.applied(now, applied),
+            EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
+            EngineInput::PieceStored(piece) => self.piece_stored(now, piece),
+            EngineInput::Reading(to, reading) => self.handle_reading(now, to, reading),
+            EngineInput::Found(id, address) => self.moves.found(now, &self.raft, id, address),
+            EngineInput::Refused(refused) => self.refused(refused),
+            EngineInput::Skip(command) => {
+                self.propose_own(now, EntryKind::Skip, command.to_bytes())
+            }
+            EngineInput::Raft(Input::Message(message)) => self.message(now, message),
+            EngineInput::Raft(input) => {
                 self.news.look_at_input(&input);
                 self.raft.step(now, input);
             }
@@ -103,7 +106,7 @@ impl<M: StateMachine> Engine<M> {
             return;
         }
         let now = self.clock.tick(now);
-        self.raft.step(now, core::Input::Wake);
+        self.raft.step(now, Input::Wake);
         if self.questions.repeat_at() <= now.monotonic {
             self.questions.repeat(now, &mut self.raft);
         }
@@ -130,7 +133,7 @@ impl<M: StateMachine> Engine<M> {
     }
 
     /// Takes out all that has to be done after the inputs so far.
-    pub fn take_outputs(&mut self, now: Now) -> Outputs<M> {
+    pub fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
         let now = self.clock.tick(now);
         self.notice_leader(now);
         self.proposals
@@ -216,7 +219,7 @@ impl<M: StateMachine> Engine<M> {
             let command = DigestCommand::Taken(self.raft.config().id, taken);
             self.propose_own(now, EntryKind::Digest, command.to_bytes());
         }
-        self.raft.step(now, core::Input::Applied(applied.index));
+        self.raft.step(now, Input::Applied(applied.index));
         if let Some(durable) = applied.durable {
             self.compaction.stored(durable);
             self.compact(now);
@@ -230,7 +233,7 @@ impl<M: StateMachine> Engine<M> {
             _ => None,
         };
         self.news.look_at_message(now, &self.raft, &message);
-        self.raft.step(now, core::Input::Message(message));
+        self.raft.step(now, Input::Message(message));
         // Only now is it known whether the sender leads.
         let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(time) = time.filter(|_| is_leaders) {
@@ -238,10 +241,10 @@ impl<M: StateMachine> Engine<M> {
         }
     }
 
-    fn event(&mut self, now: Now, event: core::Event) {
+    fn event(&mut self, now: Now, event: RaftEvent) {
         match event {
-            core::Event::Matches(_) => self.compare_soon(now),
-            core::Event::Ignored(by, reason @ IgnoreReason::RecipientIncarnation) => {
+            RaftEvent::Matches(_) => self.compare_soon(now),
+            RaftEvent::Ignored(by, reason @ IgnoreReason::RecipientIncarnation) => {
                 let reason = explain(reason).into();
                 self.refused(Refused { by, reason });
             }

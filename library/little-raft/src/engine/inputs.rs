@@ -1,7 +1,7 @@
 //! The inputs of an engine.
 
 use bytes::Bytes;
-use little_raft_core::{Base, Message, ReplicaId};
+use little_raft_core::{Base, Input, Message, ReplicaId};
 
 use crate::engine::machine::applier::Applied;
 use crate::engine::machine::skips::SkipCommand;
@@ -15,7 +15,7 @@ use crate::pending::Answer;
 use crate::state_machine::StateMachine;
 
 /// One thing that happened to a replica.
-pub enum Input<M: StateMachine> {
+pub enum EngineInput<M: StateMachine> {
     /// A user proposes.
     Propose(Submission<M::Response>),
     /// A user reads.
@@ -43,13 +43,13 @@ pub enum Input<M: StateMachine> {
     /// This replica has something to say about an entry that is to be skipped.
     Skip(SkipCommand),
     /// Anything that concerns the algorithm alone: a message, a flush, entries for a follower.
-    Raft(little_raft_core::Input),
+    Raft(Input),
 }
 
-impl<M: StateMachine> Input<M> {
+impl<M: StateMachine> EngineInput<M> {
     /// A message that arrived.
     pub fn message(message: Box<Message>) -> Self {
-        Self::Raft(little_raft_core::Input::Message(message))
+        Self::Raft(Input::Message(message))
     }
 }
 

@@ -1,9 +1,9 @@
 //! The replica's logic without its threads: the runtime calls it, and so does the simulator, in an order of its own.
 //!
-//! An [`Engine`] joins the algorithm to those who wait for its answers: [`Input`]s in, [`Outputs`] out. A [`LogWriter`],
-//! an [`Applier`] and [`Files`] carry the outputs out, and report to the engine by further inputs. So do the [`PieceReader`]s of
-//! the snapshots that it sends. When the engine's [`deadline`](Engine::deadline) has come, it is [woken](Engine::wake), after all
-//! inputs from before.
+//! An [`Engine`] joins the algorithm to those who wait for its answers: [`EngineInput`]s in, [`EngineOutputs`] out. A
+//! [`LogWriter`], an [`Applier`] and [`Files`] carry the outputs out, and report to the engine by further inputs. So do the
+//! [`PieceReader`]s of the snapshots that it sends. When the engine's [`deadline`](Engine::deadline) has come, it is
+//! [woken](Engine::wake), after all inputs from before.
 //!
 //! Nothing here reads a clock, starts a thread or takes a lock. Open `engine.rs` first. Then each folder has one subject:
 //! `waiting` (who waits for which entry), `machine` (how entries reach the state machine), `snapshots` (how a snapshot gets to a
@@ -32,7 +32,7 @@ use little_raft_core::Now;
 
 pub use config::EngineConfig;
 pub use engine::Engine;
-pub use inputs::{Input, TransferRequest};
+pub use inputs::{EngineInput, TransferRequest};
 pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
@@ -43,7 +43,7 @@ pub use machine::replicated::Replicated;
 pub use machine::sessions::{SessionCommand, Sessions};
 pub(crate) use machine::skips::Agreement;
 pub use machine::skips::SkipCommand;
-pub use outputs::Outputs;
+pub use outputs::EngineOutputs;
 pub use recorded::{Frame, Recorded, Recording, sum};
 pub use snapshots::files::{FileWork, Files, StoredPiece};
 pub use snapshots::pieces::{PieceWriter, Whole};

@@ -131,7 +131,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::engine::Input;
+    use crate::engine::EngineInput;
     use crate::engine::tests::{START, engine, heartbeat};
 
     const ELECTION: Duration = Duration::from_secs(1);
@@ -140,7 +140,7 @@ mod tests {
     /// Returns what a follower has to propose so many election timeouts after it has found replicas at these addresses.
     fn proposed(found: &[(u64, u64, &str)], at: u64) -> Vec<Change> {
         let mut follower = engine(ELECTION);
-        follower.step(START, Input::message(heartbeat().into()));
+        follower.step(START, EngineInput::message(heartbeat().into()));
         let after = |count: u64| Now {
             monotonic: START.monotonic + count * ELECTION.as_nanos() as u64,
             ..START

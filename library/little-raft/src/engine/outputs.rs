@@ -1,6 +1,6 @@
 //! The outputs of an engine.
 
-use little_raft_core::Message;
+use little_raft_core::{Message, RaftEvent};
 
 use crate::engine::log_writer::LogWork;
 use crate::engine::machine::applier::ApplyWork;
@@ -13,7 +13,7 @@ use crate::state_machine::StateMachine;
 
 /// All that has to be done after some inputs. The fields may be worked on in any order, each one in its own order;
 /// but [`ended`](Self::ended) comes last, so that its owners find the newest status.
-pub struct Outputs<M: StateMachine> {
+pub struct EngineOutputs<M: StateMachine> {
     /// Messages to send.
     pub messages: Vec<Box<Message>>,
     /// A write for the log writer. Once it is flushed, the algorithm gets an input that says so.
@@ -32,7 +32,7 @@ pub struct Outputs<M: StateMachine> {
     pub stop: Option<StopReason>,
 }
 
-impl<M: StateMachine> Default for Outputs<M> {
+impl<M: StateMachine> Default for EngineOutputs<M> {
     fn default() -> Self {
         Self {
             messages: Vec::new(),
@@ -48,12 +48,11 @@ impl<M: StateMachine> Default for Outputs<M> {
 }
 
 /// Gives the reason to stop, if the event is the end of this replica.
-pub(super) fn reason_to_stop(event: &little_raft_core::Event) -> Option<StopReason> {
-    use little_raft_core::Event;
+pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
     match *event {
-        Event::Removed => Some(StopReason::Removed),
-        Event::Diverged(at) => Some(GroupLostEntries { at }.into()),
-        Event::WitnessMismatch => Some(StopReason::Misfit),
+        RaftEvent::Removed => Some(StopReason::Removed),
+        RaftEvent::Diverged(at) => Some(GroupLostEntries { at }.into()),
+        RaftEvent::WitnessMismatch => Some(StopReason::Misfit),
         _ => None,
     }
 }

@@ -14,8 +14,8 @@ use little_raft_core::message::{
     RequestVoteReply, SnapshotOutcome, Stamp,
 };
 use little_raft_core::{
-    Apply, Base, Codec, Config, Entry, EntryKind, Identity, Member, Membership, Message, Now,
-    Position, ReplicaId, Restored, State, Timing, Write,
+    Apply, Base, Codec, Config, Entry, EntryKind, Identity, Input, Member, Membership, Message,
+    Now, Position, ReplicaId, Restored, State, Timing, Write,
 };
 
 use super::*;
@@ -130,7 +130,7 @@ fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
         (EntryKind::Session, Waiter::Session(session)),
     ] {
         let proposal = Submission::new(kind, bytes::Bytes::new(), waiter);
-        engine.step(now, Input::Propose(proposal));
+        engine.step(now, EngineInput::Propose(proposal));
     }
     engine.take_outputs(now).ended.wake_all();
     assert!(!applied.is_ready() && !registered.is_ready());
@@ -166,13 +166,13 @@ fn a_new_leader_goes_on_from_the_time_of_the_one_before() {
     if let Body::AppendEntries(append) = &mut heard.body {
         append.time = 100 * HOUR;
     }
-    engine.step(at(START.monotonic), Input::message(heard.into()));
+    engine.step(at(START.monotonic), EngineInput::message(heard.into()));
 
     let now = at(engine.deadline());
     lead(&mut engine, now);
     let (answer, _pending) = Answer::new();
     let proposal = Submission::command(bytes::Bytes::new(), answer);
-    engine.step(now, Input::Propose(proposal));
+    engine.step(now, EngineInput::Propose(proposal));
     let write = engine
         .take_outputs(now)
         .write
@@ -197,9 +197,9 @@ fn read() -> (Box<dyn ReadTask<Nothing>>, Pending<u64, ReadError>) {
 #[test]
 fn a_read_is_served_however_late_its_index_comes() {
     let mut engine = engine(Duration::from_secs(60));
-    engine.step(START, Input::message(heartbeat().into()));
+    engine.step(START, EngineInput::message(heartbeat().into()));
     let (task, pending) = read();
-    engine.step(START, Input::Read(task));
+    engine.step(START, EngineInput::Read(task));
     let asked = engine.take_outputs(START).messages;
     let number = asked.iter().find_map(|message| match message.body {
         Body::ReadIndex(number) => Some(number),
@@ -217,7 +217,7 @@ fn a_read_is_served_however_late_its_index_comes() {
         body: Body::ReadIndexReply { number, index: 0 },
         ..heartbeat()
     };
-    engine.step(late, Input::message(reply.into()));
+    engine.step(late, EngineInput::message(reply.into()));
     let mut apply = engine.take_outputs(late).apply.into_iter();
     assert!(!pending.is_ready());
     assert!(apply.any(|work| matches!(work, ApplyWork::Read(_))));
@@ -227,7 +227,7 @@ fn a_read_is_served_however_late_its_index_comes() {
 fn reads_beyond_the_bound_are_refused() {
     let mut engine = engine(Duration::from_secs(60));
     let [first, second] = [read(), read()].map(|(task, pending)| {
-        engine.step(START, Input::Read(task));
+        engine.step(START, EngineInput::Read(task));
         pending
     });
     engine.take_outputs(START).ended.wake_all();
@@ -255,7 +255,7 @@ fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Optio
         membership: engine.raft().membership().clone(),
         ..Base::default()
     };
-    engine.step(now, Input::SnapshotSaved(Some(base)));
+    engine.step(now, EngineInput::SnapshotSaved(Some(base)));
     let base = engine.take_outputs(now).write?.write.base?;
     Some(base.position.index)
 }
@@ -276,7 +276,7 @@ fn a_member_that_comes_back_is_compared_whatever_is_applied_meanwhile() {
         index: 1,
         ..Applied::default()
     };
-    engine.step(now, Input::Applied(applied));
+    engine.step(now, EngineInput::Applied(applied));
     let now = seconds_after(now, 1);
     engine.wake(now);
     let write = engine
@@ -362,7 +362,7 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
         is_fit: true,
         outcome,
     });
-    engine.step(now, Input::message(from_2(engine, reply).into()));
+    engine.step(now, EngineInput::message(from_2(engine, reply).into()));
 }
 
 /// Sends the next message about a snapshot to 2, which had stored `before` bytes, and now has `bytes`.
@@ -382,7 +382,7 @@ fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) 
         }),
         _ => Reading::Piece(label.piece(before, bytes::Bytes::new(), false).into()),
     };
-    engine.step(now, Input::Reading(ReplicaId(2), reading));
+    engine.step(now, EngineInput::Reading(ReplicaId(2), reading));
     let sent = engine.take_outputs(now).messages;
     let number = sent.iter().find_map(|message| match &message.body {
         Body::InstallSnapshot(piece) => Some(piece.number),
@@ -392,7 +392,7 @@ fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) 
         number: number.expect("something is sent"),
         outcome: SnapshotOutcome::Stored(bytes),
     });
-    engine.step(now, Input::message(from_2(engine, reply).into()));
+    engine.step(now, EngineInput::message(from_2(engine, reply).into()));
 }
 
 /// By the votes of 2.
@@ -409,12 +409,12 @@ fn lead(engine: &mut Engine<Nothing>, now: Now) {
                     kind,
                     granted,
                 });
-                engine.step(now, Input::message(from_2(engine, reply).into()));
+                engine.step(now, EngineInput::message(from_2(engine, reply).into()));
             }
         }
         if let Some(write) = outputs.write {
-            let flushed = little_raft_core::Input::Flushed(write.write.number);
-            engine.step(now, Input::Raft(flushed));
+            let flushed = Input::Flushed(write.write.number);
+            engine.step(now, EngineInput::Raft(flushed));
         }
     }
     engine.take_outputs(now);

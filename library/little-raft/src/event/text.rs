@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use little_raft_core::{
-    Campaign, Event as Raft, IgnoreReason, Member, ReplicaId, Role, State, StepDown, VoteRefusal,
+    Campaign, IgnoreReason, Member, RaftEvent, ReplicaId, Role, State, StepDown, VoteRefusal,
 };
 
 use super::Event;
@@ -50,9 +50,9 @@ fn described(member: &Member) -> String {
     }
 }
 
-fn raft(event: &Raft, f: &mut Formatter<'_>) -> fmt::Result {
+fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
     match event {
-        Raft::Leadership {
+        RaftEvent::Leadership {
             term,
             leader,
             state,
@@ -65,17 +65,17 @@ fn raft(event: &Raft, f: &mut Formatter<'_>) -> fmt::Result {
             }
             (State::Candidate, _) => write!(f, "asks for votes in term {term}"),
         },
-        Raft::Campaigns(Campaign::Silence(Some(leader), time)) => {
+        RaftEvent::Campaigns(Campaign::Silence(Some(leader), time)) => {
             write!(f, "campaigns: the leader, {leader}, was silent for {time:.1?}")
         }
-        Raft::Campaigns(Campaign::Silence(None, time)) => {
+        RaftEvent::Campaigns(Campaign::Silence(None, time)) => {
             write!(f, "campaigns: no leader was heard for {time:.1?}")
         }
-        Raft::Campaigns(Campaign::Transfer(leader)) => {
+        RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
             write!(f, "campaigns: {leader} transfers leadership to it")
         }
-        Raft::VoteRefused(candidate, reason) => vote_refused(*candidate, *reason, f),
-        Raft::SteppedDown(reason) => f.write_str(match reason {
+        RaftEvent::VoteRefused(candidate, reason) => vote_refused(*candidate, *reason, f),
+        RaftEvent::SteppedDown(reason) => f.write_str(match reason {
             StepDown::Transferred(to) => {
                 return write!(f, "stepped down: {to} takes over, as asked");
             }
@@ -95,30 +95,30 @@ fn raft(event: &Raft, f: &mut Formatter<'_>) -> fmt::Result {
             StepDown::NotAVoter => "stepped down, being no voter any more",
             other => return write!(f, "stepped down: {other:?}"),
         }),
-        Raft::Removed => f.write_str("was removed from the group"),
-        Raft::Replaced(version) => write!(
+        RaftEvent::Removed => f.write_str("was removed from the group"),
+        RaftEvent::Replaced(version) => write!(
             f,
             "the group knows this replica by another data directory (members {version}): this one was emptied or replaced; it \
              neither votes nor leads until the replica is removed from the group and added anew"
         ),
-        Raft::Diverged(at) => write!(
+        RaftEvent::Diverged(at) => write!(
             f,
             "the leader has another entry at {at} than is committed here"
         ),
-        Raft::Outnumbered => f.write_str(
+        RaftEvent::Outnumbered => f.write_str(
             "others have heard of a later start of this replica: the clock went back, or a second replica runs with a copy of \
              its data directory; stop that one",
         ),
-        Raft::Matches(member) => write!(f, "the log of replica {member} matches as far as it goes"),
-        Raft::LostEntries(member, at) => write!(
+        RaftEvent::Matches(member) => write!(f, "the log of replica {member} matches as far as it goes"),
+        RaftEvent::LostEntries(member, at) => write!(
             f,
             "replica {member} has lost entries up to {at} that it had acknowledged: its data directory was restored from an \
              older copy, or its disk loses what it has flushed; the leader sends them again; replace this member"
         ),
-        Raft::WitnessMismatch => {
+        RaftEvent::WitnessMismatch => {
             f.write_str("the group has it for a witness and it is none, or the other way round")
         }
-        Raft::Ignored(from, reason) => {
+        RaftEvent::Ignored(from, reason) => {
             write!(f, "replica {from} is not listened to: {}", explain(*reason))
         }
         other => write!(f, "{other:?}"),

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use little_raft_core::{Event as RaftEvent, Input, Now, ReplicaId};
+use little_raft_core::{Input, Now, RaftEvent, ReplicaId};
 use thiserror::Error;
 
 use super::playback::Record;

@@ -5,7 +5,9 @@ use std::time::Instant;
 use little_raft_core::Member;
 
 use super::Runtime;
-use crate::engine::{Answer, ChangeRequest, Input, JOIN_TIMEOUT, check_expected, may_be_expected};
+use crate::engine::{
+    Answer, ChangeRequest, EngineInput, JOIN_TIMEOUT, check_expected, may_be_expected,
+};
 use crate::state_machine::StateMachine;
 
 impl<M: StateMachine> Runtime<M> {
@@ -13,7 +15,7 @@ impl<M: StateMachine> Runtime<M> {
     pub(super) fn let_in(&self, newcomer: &Member) -> Result<(), String> {
         let (answer, pending) = Answer::new();
         let request = ChangeRequest::to_join(newcomer, answer);
-        self.input(Input::ChangeMembers(Box::new(request)));
+        self.input(EngineInput::ChangeMembers(Box::new(request)));
         match pending.wait() {
             Ok(_) => Ok(()),
             Err(error) if may_be_expected(&error) => self.await_expected(newcomer),

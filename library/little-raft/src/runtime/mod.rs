@@ -33,14 +33,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use little_raft_core::{Member, Message, ReplicaId};
+use little_raft_core::{Input, Member, Message, ReplicaId};
 
 use self::queue::{Limits, Queue, Refused};
 use self::raft_thread::RaftThread;
 use self::stop::{End, panicked};
 use crate::clock;
 use crate::cluster::{Cluster, Deliver, Inbox};
-use crate::engine::{ApplyWork, Begun, FileWork, Input, LogWork, ReadTask, Recording};
+use crate::engine::{ApplyWork, Begun, EngineInput, FileWork, LogWork, ReadTask, Recording};
 use crate::error::{self, MembersError, ProposeError, ReadError, SnapshotError, StartError};
 use crate::event::{Event, Observer};
 use crate::pending::Answer;
@@ -67,7 +67,7 @@ const OUTSIDE: Limits = Limits {
 ///
 /// It has no part of the storage. Users keep it after the end, and they may open the storage again by then.
 pub(crate) struct Runtime<M: StateMachine> {
-    inbox: Queue<Input<M>>,
+    inbox: Queue<EngineInput<M>>,
     log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
     files: Queue<FileWork>,
@@ -158,14 +158,14 @@ impl<M: StateMachine> Runtime<M> {
     }
 
     /// Gives a user's input to the algorithm; it is refused if too much waits, or the replica has stopped.
-    pub(crate) fn input(&self, mut input: Input<M>) {
+    pub(crate) fn input(&self, mut input: EngineInput<M>) {
         let bytes = match &mut input {
-            Input::Propose(proposal) => {
+            EngineInput::Propose(proposal) => {
                 let is_heard = self.observer.has_listener();
                 proposal.given_at = is_heard.then(clock::monotonic);
                 proposal.payload.len()
             }
-            Input::Ask(question, _) => question.len(),
+            EngineInput::Ask(question, _) => question.len(),
             _ => 0,
         };
         if let Err(refused) = self.inbox.offer(input, bytes) {
@@ -195,23 +195,25 @@ impl<M: StateMachine> Deliver for Runtime<M> {
     fn message(&self, message: Box<Message>) {
         let bytes = message.bytes();
         // A message may always be lost.
-        let _ = self.inbox.offer(Input::message(message), bytes);
+        let _ = self.inbox.offer(EngineInput::message(message), bytes);
     }
 
     fn unreachable(&self, peer: ReplicaId) {
         self.tell(&Event::Unreachable(peer));
-        let input = little_raft_core::Input::Unreachable(peer);
-        let _ = self.inbox.offer(Input::Raft(input), 0);
+        let input = Input::Unreachable(peer);
+        let _ = self.inbox.offer(EngineInput::Raft(input), 0);
     }
 
     fn refused(&self, refused: error::Refused) {
         // It comes again as long as it is true.
-        let _ = self.inbox.offer(Input::Refused(refused), 0);
+        let _ = self.inbox.offer(EngineInput::Refused(refused), 0);
     }
 
     fn found(&self, peer: ReplicaId, address: &str) {
         // The next connection tells it again.
-        let _ = self.inbox.offer(Input::Found(peer, address.into()), 0);
+        let _ = self
+            .inbox
+            .offer(EngineInput::Found(peer, address.into()), 0);
     }
 
     fn join(&self, newcomer: &Member) -> Result<(), String> {
@@ -237,7 +239,7 @@ fn spawn<M: StateMachine>(raft_thread: RaftThread<M>) -> io::Result<()> {
 }
 
 /// Ends the wait for an input that was not taken in: it changed nothing.
-fn refuse<M: StateMachine>(refused: Refused<Input<M>>) {
+fn refuse<M: StateMachine>(refused: Refused<EngineInput<M>>) {
     let (input, propose, read, members) = match refused {
         Refused::Full(input, bound) => (
             input,
@@ -253,14 +255,14 @@ fn refuse<M: StateMachine>(refused: Refused<Input<M>>) {
         ),
     };
     match input {
-        Input::Propose(proposal) => proposal.waiter.fail(propose),
-        Input::Read(task) | Input::ReadAtLeast(_, task) => task.fail(read),
-        Input::Ask(_, answer) => answer.send(Err(read)),
-        Input::ChangeMembers(change) => change.answer.send(Err(members)),
+        EngineInput::Propose(proposal) => proposal.waiter.fail(propose),
+        EngineInput::Read(task) | EngineInput::ReadAtLeast(_, task) => task.fail(read),
+        EngineInput::Ask(_, answer) => answer.send(Err(read)),
+        EngineInput::ChangeMembers(change) => change.answer.send(Err(members)),
         // Dropping the request answers that nobody took over.
-        Input::TransferLeadership(request) => drop(request),
-        Input::Applied(_) | Input::SnapshotSaved(_) | Input::PieceStored(_) => {}
-        Input::Reading(..) | Input::Found(..) | Input::Refused(_) => {}
-        Input::Skip(_) | Input::Raft(_) => {}
+        EngineInput::TransferLeadership(request) => drop(request),
+        EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::PieceStored(_) => {}
+        EngineInput::Reading(..) | EngineInput::Found(..) | EngineInput::Refused(_) => {}
+        EngineInput::Skip(_) | EngineInput::Raft(_) => {}
     }
 }

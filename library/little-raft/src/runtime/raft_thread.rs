@@ -10,7 +10,7 @@ use little_raft_core::{Now, Raft, State};
 use super::stop::{lock, panicked};
 use super::{Runtime, SharedCluster};
 use crate::clock;
-use crate::engine::{ApplyWork, Engine, Input, Outputs};
+use crate::engine::{ApplyWork, Engine, EngineInput, EngineOutputs};
 use crate::error::StopReason;
 use crate::event::Event;
 use crate::pending;
@@ -71,7 +71,7 @@ impl<M: StateMachine> RaftThread<M> {
     }
 
     /// Hands everything to the thread that it is for. Nothing here blocks.
-    fn carry_out(&mut self, outputs: Outputs<M>) -> Result<(), StopReason> {
+    fn carry_out(&mut self, outputs: EngineOutputs<M>) -> Result<(), StopReason> {
         self.introduce_members();
         let runtime = &self.runtime;
         for message in outputs.messages {
@@ -138,7 +138,7 @@ fn step_all<M: StateMachine>(
     engine: &mut Engine<M>,
     lateness: &mut Lateness,
     now: Now,
-    inputs: VecDeque<Input<M>>,
+    inputs: VecDeque<EngineInput<M>>,
 ) {
     for input in inputs {
         engine.step(now, input);
@@ -193,7 +193,7 @@ mod tests {
             monotonic: engine.deadline(),
             ..START
         };
-        let inputs = [Input::message(heartbeat().into())];
+        let inputs = [EngineInput::message(heartbeat().into())];
         step_all(&mut engine, &mut lateness, due, inputs.into());
         assert_eq!(engine.raft().leader(), Some(ReplicaId(2)));
         let mut sent = engine.take_outputs(due).messages.into_iter();

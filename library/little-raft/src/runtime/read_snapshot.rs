@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, channel};
 use little_raft_core::ReplicaId;
 
 use super::Runtime;
-use crate::engine::{Input, PieceReader, PieceWriter, Reading, Source};
+use crate::engine::{EngineInput, PieceReader, PieceWriter, Reading, Source};
 use crate::state_machine::StateMachine;
 
 impl<M: StateMachine> Runtime<M> {
@@ -35,7 +35,7 @@ impl<M: StateMachine> Runtime<M> {
     }
 
     pub(super) fn has_read(&self, to: ReplicaId, reading: Reading) {
-        self.inbox.push(Input::Reading(to, reading));
+        self.inbox.push(EngineInput::Reading(to, reading));
     }
 
     /// Reads until nobody wants a piece any more. The pieces are usually wanted in order, so the next one is read while the one

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::Runtime;
-use crate::engine::{Agreement, Applier, Input};
+use crate::engine::{Agreement, Applier, EngineInput};
 use crate::error::{StopReason, StorageError};
 use crate::skip::{EntryId, Note, Notes};
 use crate::state_machine::StateMachine;
@@ -108,7 +108,7 @@ fn wait<M: StateMachine>(
         } else if Instant::now() >= propose_at && status.leader.is_some() {
             // A proposal may be lost, so it is repeated until the log has it.
             if let Some(command) = agreement.missing(status.id, &status.members) {
-                runtime.inbox.push(Input::Skip(command));
+                runtime.inbox.push(EngineInput::Skip(command));
                 propose_at = Instant::now() + election;
             }
         }

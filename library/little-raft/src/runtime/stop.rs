@@ -11,10 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use little_raft_core::Input;
+
 use super::queue::Refused;
 use super::{Runtime, refuse};
 use crate::clock;
-use crate::engine::Input;
+use crate::engine::EngineInput;
 use crate::error::StopReason;
 use crate::event::Event;
 use crate::pending::{self, Answer, Pending};
@@ -58,8 +60,8 @@ impl<M: StateMachine> Runtime<M> {
         let before = self.end.stop_by.fetch_min(stop_by, Ordering::AcqRel);
         if before == u64::MAX {
             // A leader that stops transfers leadership first, so that nobody has to find out that it is gone.
-            let input = little_raft_core::Input::TransferLeadership(None);
-            self.inbox.push(Input::Raft(input));
+            let input = Input::TransferLeadership(None);
+            self.inbox.push(EngineInput::Raft(input));
         }
         pending
     }

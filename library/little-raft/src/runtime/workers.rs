@@ -5,13 +5,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::Base;
+use little_raft_core::{Base, Input};
 
 use super::stop::{lock, panicked};
 use super::{RecordKeeper, Runtime, SharedCluster, skipping};
 use crate::clock;
 use crate::engine::{
-    Applier, ApplyWork, Done, Files, Input, Job, LogWriter, Reading, Recording, Whole,
+    Applier, ApplyWork, Done, EngineInput, Files, Job, LogWriter, Reading, Recording, Whole,
 };
 use crate::error::StopReason;
 use crate::event::Event;
@@ -50,7 +50,7 @@ pub(super) fn write_log<M: StateMachine>(
             runtime.observer.tell(&Event::Flushed(time));
         }
         timeout = if outcome.retry { RETRY_FULL } else { IDLE };
-        outcome.tell(|input| runtime.inbox.push(Input::Raft(input)));
+        outcome.tell(|input| runtime.inbox.push(EngineInput::Raft(input)));
     }
     log.run(runtime.log.drain())?;
     Ok(())
@@ -148,11 +148,11 @@ fn report<M: StateMachine>(
     done: Done<M>,
 ) {
     if let Some(applied) = done.applied {
-        runtime.inbox.push(Input::Applied(applied));
+        runtime.inbox.push(EngineInput::Applied(applied));
     }
     if let Some((question, answer)) = done.answered {
-        let input = little_raft_core::Input::Answer(question, answer);
-        runtime.inbox.push(Input::Raft(input));
+        let input = Input::Answer(question, answer);
+        runtime.inbox.push(EngineInput::Raft(input));
     }
     if let Some(to) = done.source_failed {
         runtime.has_read(to, Reading::Failed);
@@ -180,13 +180,13 @@ fn save<M: StateMachine>(
             ));
         }
         let base = saved.is_ok().then_some(base);
-        runtime.inbox.push(Input::SnapshotSaved(base));
+        runtime.inbox.push(EngineInput::SnapshotSaved(base));
         Ok(())
     });
     if let Err(error) = started {
         runtime.observer.setback(format!(
             "no thread for a snapshot; the log grows on: {error}"
         ));
-        runtime.inbox.push(Input::SnapshotSaved(None));
+        runtime.inbox.push(EngineInput::SnapshotSaved(None));
     }
 }

@@ -260,14 +260,14 @@ impl Api {
     ) -> Result<Option<ResponseHeader>, Status> {
         let caller = caller(&request);
         let command = command(self.admit(request)?);
-        self.engine.propose_for(caller, command).await?;
+        self.node.propose_for(caller, command).await?;
         Ok(Some(self.header(self.reader.revision())))
     }
 
     /// Returns the message of a request once this replica knows all users and roles.
     async fn look<T>(&self, request: Request<T>) -> Result<(Option<ResponseHeader>, T), Status> {
         let message = self.admit(request)?;
-        self.engine.barrier().await?;
+        self.node.barrier().await?;
         Ok((Some(self.header(self.reader.revision())), message))
     }
 

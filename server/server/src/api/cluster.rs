@@ -47,7 +47,7 @@ impl Cluster for Api {
             self.check_removal(&before, id).await?;
         }
         let change = MemberChange::new().remove(id);
-        let left = self.engine.change_members(change).await?;
+        let left = self.node.change_members(change).await?;
         tracing::info!(%id, "a member was removed");
         Ok(Response::new(MemberRemoveResponse {
             header: self.header_of_members(),
@@ -67,7 +67,7 @@ impl Cluster for Api {
         let peer = self.peer_url(&request.peer_ur_ls)?;
         refuse_used(&before, &peer.address, Some(id))?;
         let change = MemberChange::new().set_address(id, peer.address);
-        self.engine.change_members(change).await?;
+        self.node.change_members(change).await?;
         Ok(Response::new(MemberUpdateResponse {
             header: self.header_of_members(),
             members: self.members(),
@@ -80,7 +80,7 @@ impl Cluster for Api {
     ) -> Result<Response<MemberListResponse>, Status> {
         let request = self.admit(request)?;
         if request.linearizable {
-            self.engine.barrier().await?;
+            self.node.barrier().await?;
         }
         Ok(Response::new(MemberListResponse {
             header: self.header_of_members(),
@@ -98,7 +98,7 @@ impl Cluster for Api {
             return Err(status::not_a_learner());
         }
         let change = MemberChange::new().promote(id);
-        self.engine.change_members(change).await?;
+        self.node.change_members(change).await?;
         Ok(Response::new(MemberPromoteResponse {
             header: self.header_of_members(),
             members: self.members(),
@@ -142,7 +142,7 @@ impl Api {
             Part::Witness(name) => (&name[..], change.add_witness(id, peer.address)),
         };
         self.begin_as(id, name).await?;
-        self.engine.change_members(change.once_committed()).await?;
+        self.node.change_members(change.once_committed()).await?;
         tracing::info!(%id, peer = peer.url, "a member was added");
         let members = self.members();
         let added = members.iter().find(|it| it.id == id.0);
@@ -173,8 +173,8 @@ impl Api {
 
     /// Returns a status that includes every change that was answered before the call.
     async fn fresh_status(&self) -> Result<ReplicaStatus, Status> {
-        self.engine.barrier().await?;
-        Ok(self.engine.status())
+        self.node.barrier().await?;
+        Ok(self.node.status())
     }
 
     /// Returns a header without a revision: member changes take none, as in etcd.
@@ -193,7 +193,7 @@ impl Api {
             name: name.into(),
             ..MemberAttributes::default()
         };
-        self.engine.propose(Kind::Attributes(known)).await?;
+        self.node.propose(Kind::Attributes(known)).await?;
         Ok(())
     }
 }

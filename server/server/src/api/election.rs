@@ -71,7 +71,7 @@ impl Election for Elections {
     ) -> Result<Response<LeaderResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
         let name = self.0.admit(request)?.name;
-        self.0.engine.barrier().await?;
+        self.0.node.barrier().await?;
         self.0.hub.permit(&caller, &queue(&name)).map_err(refused)?;
         let (leader, revision) = self.0.find(oldest(&name)).await?;
         let kv = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
@@ -96,7 +96,7 @@ impl Election for Elections {
             .next(asks_for_leader(request.metadata().as_ref()));
         let caller = caller(&request);
         let name = self.0.admit(request)?.name;
-        self.0.engine.barrier().await?;
+        self.0.node.barrier().await?;
         self.0.hub.permit(&caller, &queue(&name)).map_err(refused)?;
         let (answers, receiver) = channel(1);
         let api = Arc::clone(&self.0);

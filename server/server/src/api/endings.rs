@@ -5,7 +5,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::engine::Engine;
+use crate::node::Node;
 use crate::status::{no_leader, stopped};
 
 /// The election timeouts without a leader after which calls end. They are as many as in etcd.
@@ -25,22 +25,22 @@ pub struct Endings(watch::Sender<State>);
 
 impl Endings {
     /// Follows the replica until it ends, or until `stopping` is set.
-    pub async fn follow(&self, engine: &Engine, mut stopping: watch::Receiver<bool>) {
+    pub async fn follow(&self, node: &Node, mut stopping: watch::Receiver<bool>) {
         tokio::select! {
             _ = stopping.wait_for(|stop| *stop) => {}
-            _ = engine.ended() => {}
-            () = self.follow_leader(engine) => {}
+            _ = node.ended() => {}
+            () = self.follow_leader(node) => {}
         }
         self.0.send_replace(State::Stopping);
     }
 
-    async fn follow_leader(&self, engine: &Engine) {
+    async fn follow_leader(&self, node: &Node) {
         loop {
-            engine.until_leader(false).await;
-            let patience = ELECTIONS * engine.status().timing.election;
-            if timeout(patience, engine.until_leader(true)).await.is_err() {
+            node.until_leader(false).await;
+            let patience = ELECTIONS * node.status().timing.election;
+            if timeout(patience, node.until_leader(true)).await.is_err() {
                 self.0.send_replace(State::Leaderless);
-                engine.until_leader(true).await;
+                node.until_leader(true).await;
                 self.0.send_replace(State::Serving);
             }
         }

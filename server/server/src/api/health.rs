@@ -78,7 +78,7 @@ impl Check {
             }
             Self::LinearizableRead => read_failure(api).await,
             Self::NonLearner => {
-                is_learner(&api.engine.status()).then(|| "this member is a learner".into())
+                is_learner(&api.node.status()).then(|| "this member is a learner".into())
             }
         }
     }
@@ -164,7 +164,7 @@ async fn health(State(api): State<Arc<Api>>, uri: Uri) -> Response {
         NO_SPACE.to_owned()
     } else if asks(&uri, LOCALLY) {
         String::new()
-    } else if api.engine.status().leader.is_none() {
+    } else if api.node.status().leader.is_none() {
         NO_LEADER.to_owned()
     } else {
         let failure = read_failure(&api).await;
@@ -175,7 +175,7 @@ async fn health(State(api): State<Arc<Api>>, uri: Uri) -> Response {
 
 /// Returns why the newest data can't be read, if that is so.
 async fn read_failure(api: &Api) -> Option<String> {
-    let fresh = tokio::time::timeout(TIMEOUT, api.engine.barrier()).await;
+    let fresh = tokio::time::timeout(TIMEOUT, api.node.barrier()).await;
     let failure = fresh.unwrap_or_else(|_| Err(status::timed_out())).err();
     failure.map(|status| status.message().to_owned())
 }
@@ -197,7 +197,7 @@ pub struct Serving(pub Arc<Api>);
 
 impl Serving {
     fn status(api: &Api) -> ServingStatus {
-        match api.engine.has_caught_up() {
+        match api.node.has_caught_up() {
             true => ServingStatus::Serving,
             false => ServingStatus::NotServing,
         }
@@ -240,7 +240,7 @@ impl Health for Serving {
                 if told != Some(now) {
                     return Some((Ok(answer(now)), (api, Some(now))));
                 }
-                api.engine.changed_or(WATCH_INTERVAL).await;
+                api.node.changed_or(WATCH_INTERVAL).await;
             }
         });
         Ok(tonic::Response::new(Box::pin(changes.take_until(ending))))

@@ -28,7 +28,7 @@ impl Kv for Api {
         let request = self.admit(request)?;
         store::check_range(&request).map_err(refused)?;
         if !request.serializable {
-            self.engine.barrier().await?;
+            self.node.barrier().await?;
         }
         let is_small =
             request.range_end.is_empty() && self.reader.weigh(&request) <= SMALL_BYTES_MAX;
@@ -72,7 +72,7 @@ impl Kv for Api {
         let request = self.admit(request)?;
         store::check_range_stream(&request).map_err(refused)?;
         if !request.serializable {
-            self.engine.barrier().await?;
+            self.node.barrier().await?;
         }
         // Only one piece of it is in memory. A piece ends with a key of any size.
         let piece_bytes = store::PIECE_BYTES + self.message_bytes_max;
@@ -129,7 +129,7 @@ impl Kv for Api {
         store::check_txn(&request, self.txn_ops_max).map_err(refused)?;
         let (taken, response) = if store::reads_only(&request) {
             if !store::serializable(&request) {
-                self.engine.barrier().await?;
+                self.node.barrier().await?;
             }
             self.reader.permit_txn(&caller, &request).map_err(refused)?;
             let is_long = self.reader.is_long_txn(&request);
@@ -157,7 +157,7 @@ impl Kv for Api {
     ) -> Result<Response<CompactionResponse>, Status> {
         let request = self.admit(request)?;
         let (revision, physical) = (request.revision, request.physical);
-        match self.engine.propose(Kind::Compact(request)).await? {
+        match self.node.propose(Kind::Compact(request)).await? {
             Answer::Compact(response) => {
                 if physical && !self.reader.wait_cleaned(revision).await {
                     return Err(status::stopped());

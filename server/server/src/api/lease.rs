@@ -44,7 +44,7 @@ impl Lease for Leases {
         let caller = caller(&request);
         let revoke = Kind::LeaseRevoke(self.0.admit(request)?);
         self.0.permit(&caller, &revoke).await?;
-        match self.0.engine.propose_for(caller, revoke).await? {
+        match self.0.node.propose_for(caller, revoke).await? {
             Answer::LeaseRevoke(response) => {
                 let header = self.0.complete(response.header);
                 Ok(Response::new(LeaseRevokeResponse { header }))
@@ -82,12 +82,12 @@ impl Lease for Leases {
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
         let LeaseTimeToLiveRequest { id, keys } = self.0.admit(request)?;
-        self.0.engine.barrier().await?;
+        self.0.node.barrier().await?;
         if keys {
             self.0.reader.permit_keys(&caller, id).map_err(refused)?;
         }
         let header = Some(self.0.header(self.0.reader.revision()));
-        let times = self.0.engine.lease_times(vec![id], false).await?;
+        let times = self.0.node.lease_times(vec![id], false).await?;
         let (Some((lease, its_keys)), Some(time @ LeaseTime { granted: 1.., .. })) =
             (self.0.reader.lease(id, keys), times.first())
         else {
@@ -115,7 +115,7 @@ impl Lease for Leases {
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
         self.0.admit(request)?;
-        self.0.engine.barrier().await?;
+        self.0.node.barrier().await?;
         let list = move |reader: &Reader| {
             reader.permit_all_leases(&caller)?;
             Ok(reader.leases())
@@ -150,7 +150,7 @@ async fn keep_alive(
         }
         // As in etcd, the header is older than the renewal.
         let header = Some(api.header(api.reader.revision()));
-        let times = match api.engine.lease_times(ids.clone(), true).await {
+        let times = match api.node.lease_times(ids.clone(), true).await {
             Ok(times) => times,
             Err(status) => return answers.send(Err(status)).await.ok(),
         };
@@ -175,7 +175,7 @@ impl Api {
         if request.id == 0 {
             request.id = random_id()?;
         }
-        match self.engine.propose(Kind::LeaseGrant(request)).await? {
+        match self.node.propose(Kind::LeaseGrant(request)).await? {
             Answer::LeaseGrant(response) => Ok(LeaseGrantResponse {
                 header: self.complete(response.header),
                 ..response

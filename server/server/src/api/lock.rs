@@ -54,7 +54,7 @@ impl Lock for Locks {
         store::check_delete_range(&delete).map_err(refused)?;
         let delete = Kind::DeleteRange(delete);
         self.0.permit(&caller, &delete).await?;
-        match self.0.engine.propose_for(caller, delete).await? {
+        match self.0.node.propose_for(caller, delete).await? {
             Answer::DeleteRange(response) => Ok(Response::new(UnlockResponse {
                 header: self.0.complete(response.header),
             })),

@@ -32,7 +32,7 @@ impl Maintenance for Api {
         &self,
         _request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
-        let status = self.engine.status();
+        let status = self.node.status();
         let header = self.header(self.reader.revision());
         let mut standing = standing(&status, header);
         if self.is_out_of_space() {
@@ -157,7 +157,7 @@ impl Maintenance for Api {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let to = ReplicaId(request.into_inner().target_id);
-        let now = self.engine.status();
+        let now = self.node.status();
         if now.state != State::Leader {
             return Err(status::not_leader());
         }
@@ -166,7 +166,7 @@ impl Maintenance for Api {
             Some(member) if member.role == Some(Role::Voter) => {}
             _ => return Err(status::bad_transferee()),
         }
-        self.engine.move_leader(to).await?;
+        self.node.move_leader(to).await?;
         Ok(Response::new(MoveLeaderResponse {
             header: Some(self.header(self.reader.revision())),
         }))

@@ -16,7 +16,7 @@ pub(super) struct PeerUrl {
 impl Api {
     /// Returns all members in the order of their ids. A member that was never started has no name.
     pub(super) fn members(&self) -> Vec<Member> {
-        self.listed(&self.engine.status().members)
+        self.listed(&self.node.status().members)
     }
 
     pub(super) fn listed(&self, members: &[little_raft::members::Member]) -> Vec<Member> {

@@ -62,8 +62,8 @@ pub use tokens::{Jwt, JwtError, Simple, Tokens};
 
 use crate::command::MemberAttributes;
 use crate::config::Access;
-use crate::engine::Engine;
 use crate::metrics::Metrics;
+use crate::node::Node;
 use crate::status;
 use crate::store::Reader;
 use crate::views::Views;
@@ -93,7 +93,7 @@ const AUTH_METHODS: [&str; 17] = [
 /// The state that requests use. A process has one, shared by all connections.
 pub struct Api {
     /// The replica.
-    pub engine: Engine,
+    pub node: Node,
     /// The metrics of all that this server does.
     pub metrics: Arc<Metrics>,
     /// Its own knowledge of itself, moment by moment.
@@ -209,10 +209,10 @@ impl Api {
 
     fn header(&self, revision: i64) -> ResponseHeader {
         ResponseHeader {
-            cluster_id: self.engine.cluster_id(),
+            cluster_id: self.node.cluster_id(),
             member_id: self.id.0,
             revision,
-            raft_term: self.engine.status().term,
+            raft_term: self.node.status().term,
         }
     }
 
@@ -229,7 +229,7 @@ impl Api {
 
     /// Refuses a call at once if there is no leader, and its client has asked for that.
     fn check_leader(&self, headers: &HeaderMap) -> Result<(), Status> {
-        match asks_for_leader(headers) && self.engine.status().leader.is_none() {
+        match asks_for_leader(headers) && self.node.status().leader.is_none() {
             true => Err(status::no_leader()),
             false => Ok(()),
         }

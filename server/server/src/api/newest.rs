@@ -16,7 +16,7 @@ impl Api {
         self.note_login(request);
         if !is_about_replica(request.uri.path()) {
             self.check_leader(&request.headers)?;
-            self.engine.catch_up().await?;
+            self.node.catch_up().await?;
             self.note_login(request);
         }
         let caller = self.identify(request)?;
@@ -24,7 +24,7 @@ impl Api {
             return Ok(caller);
         }
         // The caller may have lost its right, and this member may not know that yet.
-        self.engine.barrier().await?;
+        self.node.barrier().await?;
         self.identify(request)
     }
 }

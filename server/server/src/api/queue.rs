@@ -176,7 +176,7 @@ impl Api {
     ) -> Result<TxnResponse, Status> {
         let command = Kind::Txn(request);
         self.permit(caller, &command).await?;
-        match self.engine.propose_for(caller.clone(), command).await? {
+        match self.node.propose_for(caller.clone(), command).await? {
             Answer::Txn(response) => Ok(TxnResponse {
                 header: self.complete(response.header),
                 ..response

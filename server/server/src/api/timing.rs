@@ -17,7 +17,7 @@ impl Timing for Api {
         request: Request<GetTimingRequest>,
     ) -> Result<Response<TimingResponse>, Status> {
         self.admit(request)?;
-        self.engine.barrier().await?;
+        self.node.barrier().await?;
         Ok(Response::new(self.timing_now()))
     }
 
@@ -26,7 +26,7 @@ impl Timing for Api {
         request: Request<SetTimingRequest>,
     ) -> Result<Response<TimingResponse>, Status> {
         let request = self.admit(request)?;
-        self.engine.barrier().await?;
+        self.node.barrier().await?;
         let now = self.timing_now();
         let chosen =
             |wanted: u64, kept: u64| Duration::from_nanos(if wanted > 0 { wanted } else { kept });
@@ -36,7 +36,7 @@ impl Timing for Api {
         };
         config::check_group_timing(timing).map_err(Status::invalid_argument)?;
         let change = MemberChange::new().set_timing(timing);
-        self.engine.change_members(change).await?;
+        self.node.change_members(change).await?;
         tracing::info!(heartbeat = ?timing.heartbeat, election = ?timing.election, "the group's timing was changed");
         Ok(Response::new(self.timing_now()))
     }
@@ -44,7 +44,7 @@ impl Timing for Api {
 
 impl Api {
     fn timing_now(&self) -> TimingResponse {
-        let status = self.engine.status();
+        let status = self.node.status();
         let timing = status.timing;
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         TimingResponse {

@@ -62,7 +62,7 @@ impl Api {
         let token_key = match &self.tokens {
             Tokens::Simple(simple) => Some(TokenKey {
                 public: simple.public_key(),
-                cluster_id: self.engine.cluster_id(),
+                cluster_id: self.node.cluster_id(),
             }),
             Tokens::Jwt(_) => None,
         };
@@ -77,7 +77,7 @@ impl Api {
         let own = self.own_attributes();
         let public = own.token_key.as_ref().map(|it| it.public.clone());
         if public.is_some() && public != self.token_key(own.id) {
-            self.engine.propose(Kind::Attributes(own)).await?;
+            self.node.propose(Kind::Attributes(own)).await?;
         }
         self.tokens.make(auth, user)
     }
@@ -96,9 +96,9 @@ impl Api {
     /// Returns the key that checks the tokens of a member. A former member has none: anybody may have its disk now.
     fn token_key(&self, member: u64) -> Option<Bytes> {
         let key = self.reader.attributes().get(&member)?.token_key.clone()?;
-        let members = self.engine.status().members;
+        let members = self.node.status().members;
         let is_member = members.iter().any(|it| it.id.0 == member);
-        (is_member && key.cluster_id == self.engine.cluster_id()).then_some(key.public)
+        (is_member && key.cluster_id == self.node.cluster_id()).then_some(key.public)
     }
 }
 

@@ -40,7 +40,7 @@ impl Api {
         };
         let answer = match is_long {
             true => self.propose_long(connection.origin, caller, command).await,
-            false => self.engine.propose_for(caller, command).await,
+            false => self.node.propose_for(caller, command).await,
         };
         Ok((taken, answer?))
     }
@@ -52,7 +52,7 @@ impl Api {
             return Ok(());
         }
         // The right may have been granted through another member just now.
-        self.engine.barrier().await?;
+        self.node.barrier().await?;
         self.reader.permit(caller, command).map_err(refused)
     }
 
@@ -67,11 +67,11 @@ impl Api {
         let turn = self.work.long_commands.turn(origin).await;
         // The commands before this one may have used up the quota.
         self.check_quota(self.reader.cost(&command))?;
-        let (engine, (answer, answered)) = (self.engine.clone(), oneshot::channel());
+        let (node, (answer, answered)) = (self.node.clone(), oneshot::channel());
         tokio::spawn(async move {
             let begun = Instant::now();
             // Nobody takes the answer if the caller has left.
-            drop(answer.send(engine.propose_for(caller, command).await));
+            drop(answer.send(node.propose_for(caller, command).await));
             tokio::time::sleep(begun.elapsed().min(PAUSE_MAX)).await;
             drop(turn);
         });

@@ -1,7 +1,7 @@
 //! The events in Chinese, with the same facts as their English text.
 
 use little_raft::error::StopReason;
-use little_raft::event::{Campaign, Event, IgnoreReason, RaftEvent as Raft, StepDown, VoteRefusal};
+use little_raft::event::{Campaign, Event, IgnoreReason, RaftEvent, StepDown, VoteRefusal};
 use little_raft::members::{Member, Role};
 use little_raft::status::State;
 
@@ -38,9 +38,9 @@ fn member(member: &Member) -> String {
     }
 }
 
-fn raft(event: &Raft) -> String {
+fn raft(event: &RaftEvent) -> String {
     match event {
-        Raft::Leadership {
+        RaftEvent::Leadership {
             term,
             leader,
             state,
@@ -50,36 +50,36 @@ fn raft(event: &Raft) -> String {
             (State::Candidate, _) => format!("在任期 {term} 中请求投票"),
             _ => Event::Raft(event.clone()).to_string(),
         },
-        Raft::Campaigns(Campaign::Silence(Some(leader), time)) => {
+        RaftEvent::Campaigns(Campaign::Silence(Some(leader), time)) => {
             format!("发起竞选：领导者（{leader}）已沉默 {time:.1?}")
         }
-        Raft::Campaigns(Campaign::Silence(None, time)) => {
+        RaftEvent::Campaigns(Campaign::Silence(None, time)) => {
             format!("发起竞选：已有 {time:.1?} 没有任何领导者的消息")
         }
-        Raft::Campaigns(Campaign::Transfer(leader)) => {
+        RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
             format!("发起竞选：{leader} 把领导权转交给它")
         }
-        Raft::VoteRefused(candidate, reason) => {
+        RaftEvent::VoteRefused(candidate, reason) => {
             format!("拒绝投票给 {candidate}：{}", refused(*reason))
         }
-        Raft::SteppedDown(reason) => format!("不再担任领导者：{}", stepped_down(*reason)),
-        Raft::Removed => "被移出了组".to_owned(),
-        Raft::Replaced(version) => format!(
+        RaftEvent::SteppedDown(reason) => format!("不再担任领导者：{}", stepped_down(*reason)),
+        RaftEvent::Removed => "被移出了组".to_owned(),
+        RaftEvent::Replaced(version) => format!(
             "在组的记录中属于另一个数据目录（成员版本 {version}）：现在的目录被清空或替换过；它既不投票也不领导，\
              直到先把它移出组，再重新加入"
         ),
-        Raft::Diverged(at) => format!("在 {at} 处已提交的条目与领导者的不同"),
-        Raft::Outnumbered => "得知其他副本见过它更晚的一次启动：时钟被调回过，或者另一个副本正在使用它的数据目录的拷贝；\
+        RaftEvent::Diverged(at) => format!("在 {at} 处已提交的条目与领导者的不同"),
+        RaftEvent::Outnumbered => "得知其他副本见过它更晚的一次启动：时钟被调回过，或者另一个副本正在使用它的数据目录的拷贝；\
              请停止那个副本"
             .to_owned(),
-        Raft::LostEntries(member, at) => format!(
+        RaftEvent::LostEntries(member, at) => format!(
             "发现副本 {member} 丢失了直到 {at} 的、已经确认过的条目：它的数据目录是从旧拷贝恢复的，或者它的磁盘会丢失\
              已经刷盘的数据；领导者会重新发送这些条目；请更换这个成员"
         ),
-        Raft::WitnessMismatch => {
+        RaftEvent::WitnessMismatch => {
             "在组的记录中是见证者，而实际上不是，或者正好相反".to_owned()
         }
-        Raft::Ignored(from, reason) => format!("不再理会副本 {from}：{}", ignored(*reason)),
+        RaftEvent::Ignored(from, reason) => format!("不再理会副本 {from}：{}", ignored(*reason)),
         other => Event::Raft(other.clone()).to_string(),
     }
 }

@@ -14,8 +14,8 @@ const AT: Position = Position {
 };
 const TIME: Duration = Duration::from_micros(412_345);
 
-fn leadership(state: State, leader: Option<ReplicaId>) -> Raft {
-    Raft::Leadership {
+fn leadership(state: State, leader: Option<ReplicaId>) -> RaftEvent {
+    RaftEvent::Leadership {
         term: 7,
         leader,
         state,
@@ -23,7 +23,7 @@ fn leadership(state: State, leader: Option<ReplicaId>) -> Raft {
 }
 
 /// Everything that the algorithm tells, with all causes.
-fn of_the_algorithm() -> Vec<Raft> {
+fn of_the_algorithm() -> Vec<RaftEvent> {
     let refusals = [
         VoteRefusal::HasLeader(Some(ReplicaId(3))),
         VoteRefusal::HasLeader(None),
@@ -50,19 +50,19 @@ fn of_the_algorithm() -> Vec<Raft> {
         leadership(State::Leader, Some(ReplicaId(1))),
         leadership(State::Follower, Some(OTHER)),
         leadership(State::Candidate, None),
-        Raft::Campaigns(Campaign::Silence(Some(OTHER), TIME)),
-        Raft::Campaigns(Campaign::Silence(None, TIME)),
-        Raft::Campaigns(Campaign::Transfer(OTHER)),
-        Raft::Removed,
-        Raft::Replaced(12),
-        Raft::Diverged(AT),
-        Raft::Outnumbered,
-        Raft::LostEntries(OTHER, AT),
-        Raft::WitnessMismatch,
+        RaftEvent::Campaigns(Campaign::Silence(Some(OTHER), TIME)),
+        RaftEvent::Campaigns(Campaign::Silence(None, TIME)),
+        RaftEvent::Campaigns(Campaign::Transfer(OTHER)),
+        RaftEvent::Removed,
+        RaftEvent::Replaced(12),
+        RaftEvent::Diverged(AT),
+        RaftEvent::Outnumbered,
+        RaftEvent::LostEntries(OTHER, AT),
+        RaftEvent::WitnessMismatch,
     ];
-    all.extend(refusals.map(|why| Raft::VoteRefused(OTHER, why)));
-    all.extend(step_downs.map(Raft::SteppedDown));
-    all.extend(ignored.map(|why| Raft::Ignored(OTHER, why)));
+    all.extend(refusals.map(|why| RaftEvent::VoteRefused(OTHER, why)));
+    all.extend(step_downs.map(RaftEvent::SteppedDown));
+    all.extend(ignored.map(|why| RaftEvent::Ignored(OTHER, why)));
     all
 }
 
@@ -133,10 +133,10 @@ fn what_comes_all_the_time_is_not_told() {
         Event::Sent(OTHER, 9),
         Event::Received(OTHER, 9),
         Event::Unreachable(OTHER),
-        Event::Raft(Raft::Matches(OTHER)),
+        Event::Raft(RaftEvent::Matches(OTHER)),
         Event::Raft(leadership(State::Follower, None)),
         Event::Raft(leadership(State::PreCandidate, None)),
-        Event::Raft(Raft::VoteRefused(OTHER, VoteRefusal::NoPart)),
+        Event::Raft(RaftEvent::VoteRefused(OTHER, VoteRefusal::NoPart)),
     ];
     for event in constant {
         assert_eq!(happened(|| 0.0, ReplicaId(1), &event), None, "{event}");

@@ -1,6 +1,6 @@
 //! The moments of a run that are shown in full: those around elections.
 
-use little_raft::event::{Campaign, Event, RaftEvent as Raft};
+use little_raft::event::{Campaign, Event, RaftEvent};
 use little_raft::record::Happened;
 use little_raft::status::State;
 
@@ -53,9 +53,11 @@ impl Details {
 /// Whether a leader comes or goes. A replica that is cut off campaigns again and again, and nothing comes of it.
 fn is_election(event: &Event) -> bool {
     match event {
-        Event::Raft(Raft::Leadership { state, .. }) => *state == State::Leader,
-        Event::Raft(Raft::Campaigns(campaign)) => !matches!(campaign, Campaign::Silence(None, _)),
-        Event::Raft(Raft::SteppedDown(_)) => true,
+        Event::Raft(RaftEvent::Leadership { state, .. }) => *state == State::Leader,
+        Event::Raft(RaftEvent::Campaigns(campaign)) => {
+            !matches!(campaign, Campaign::Silence(None, _))
+        }
+        Event::Raft(RaftEvent::SteppedDown(_)) => true,
         _ => false,
     }
 }

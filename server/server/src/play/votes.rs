@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::event::{Event, RaftEvent as Raft};
+use little_raft::event::{Event, RaftEvent};
 use little_raft::record::Happened;
 use little_raft::record::player::{self, Body, Message, VoteKind};
 use little_raft::status::State;
@@ -42,7 +42,7 @@ impl Votes {
 
     /// Returns what to add to the text of this event: if a leader was elected, who has voted for it.
     pub fn reason(&self, happened: &Happened) -> Option<Text> {
-        let Event::Raft(Raft::Leadership { term, state, .. }) = &happened.event else {
+        let Event::Raft(RaftEvent::Leadership { term, state, .. }) = &happened.event else {
             return None;
         };
         let election = self.elections.get(&(happened.replica, *term));

@@ -30,7 +30,7 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
     let mut lost_at = Instant::now();
     loop {
         let is_member = |id| id == api.id;
-        let (status, own) = (api.engine.status(), api.own_attributes());
+        let (status, own) = (api.node.status(), api.own_attributes());
         if status.stopped.is_some() {
             return;
         }
@@ -47,16 +47,16 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
                 complain_at = Instant::now() + COMPLAINT_INTERVAL;
                 complain_of_silence(&status.members);
             }
-        } else if api.engine.catch_up().await.is_ok() {
+        } else if api.node.catch_up().await.is_ok() {
             lost_at = Instant::now();
             for attributes in missing_attributes(&api, &own, &status.members) {
                 // A failed proposal is repeated later. Publishing twice does no harm.
-                if let Err(status) = api.engine.propose(Kind::Attributes(attributes)).await {
+                if let Err(status) = api.node.propose(Kind::Attributes(attributes)).await {
                     tracing::debug!(%status, "name and client URLs are not published yet");
                 }
             }
         }
-        api.engine.changed_or(INTERVAL).await;
+        api.node.changed_or(INTERVAL).await;
     }
 }
 

@@ -32,7 +32,7 @@ pub async fn run(api: Arc<Api>, retention: Retention) {
         let Some(revision) = history.look(api.reader.revision()) else {
             continue;
         };
-        if api.engine.status().state != State::Leader {
+        if api.node.status().state != State::Leader {
             continue;
         }
         if revision > api.reader.compacted() {
@@ -40,7 +40,7 @@ pub async fn run(api: Arc<Api>, retention: Retention) {
                 revision,
                 physical: false,
             };
-            if let Err(status) = api.engine.propose(Kind::Compact(request)).await {
+            if let Err(status) = api.node.propose(Kind::Compact(request)).await {
                 tracing::warn!(%status, revision, "automatic compaction failed, and will be tried again");
                 continue;
             }

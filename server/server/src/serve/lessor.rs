@@ -10,7 +10,7 @@ use tonic::Status;
 
 use crate::command::command::Kind;
 use crate::command::{ExpireLease, Lease};
-use crate::engine::{Engine, not_proposed};
+use crate::node::{Node, not_proposed};
 use crate::store::Reader;
 
 /// Time between two attempts while the commands are refused, for example because the disk is full.
@@ -22,12 +22,12 @@ const GRACE: Duration = Duration::from_millis(500);
 const EXPIRED_MAX: usize = 100;
 
 /// Ends leases whenever this replica leads.
-pub async fn run(engine: &Engine, reader: &Reader) {
+pub async fn run(node: &Node, reader: &Reader) {
     loop {
-        let term = engine.leads().await;
+        let term = node.leads().await;
         let ended = tokio::select! {
-            ended = end_leases(engine, reader, term) => ended,
-            () = engine.leads_no_longer(term) => Ok(()),
+            ended = end_leases(node, reader, term) => ended,
+            () = node.leads_no_longer(term) => Ok(()),
         };
         if let Err(status) = ended {
             tracing::debug!(
@@ -81,18 +81,18 @@ impl Lessor {
     }
 }
 
-async fn end_leases(engine: &Engine, reader: &Reader, term: u64) -> Result<(), Status> {
+async fn end_leases(node: &Node, reader: &Reader, term: u64) -> Result<(), Status> {
     // After it, the store has the leases of all earlier terms.
-    engine.barrier().await?;
-    let lessor = Lessor::lead(reader.clone(), term, engine.time());
+    node.barrier().await?;
+    let lessor = Lessor::lead(reader.clone(), term, node.time());
     let mut granted = reader.first_lease_end();
     loop {
         granted.mark_unchanged();
-        let now = engine.time();
+        let now = node.time();
         match reader.next_lease_end().map(|end| end.saturating_sub(now)) {
             Some(0) => {
                 tokio::time::sleep(GRACE).await;
-                expire(engine, &lessor, now).await?;
+                expire(node, &lessor, now).await?;
             }
             Some(left) => {
                 let left = Duration::from_nanos(left);
@@ -106,7 +106,7 @@ async fn end_leases(engine: &Engine, reader: &Reader, term: u64) -> Result<(), S
 }
 
 /// Ends all leases whose time was over at `time`.
-async fn expire(engine: &Engine, lessor: &Lessor, time: u64) -> Result<(), Status> {
+async fn expire(node: &Node, lessor: &Lessor, time: u64) -> Result<(), Status> {
     loop {
         let due = lessor.due(time);
         if due.is_empty() {
@@ -114,7 +114,7 @@ async fn expire(engine: &Engine, lessor: &Lessor, time: u64) -> Result<(), Statu
         }
         let end = |lease| {
             let (command, term) = lessor.end(lease);
-            engine.propose_in_term(term, command)
+            node.propose_in_term(term, command)
         };
         let proposed: Vec<_> = due
             .into_iter()

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use little_raft::engine::Answer;
-use little_raft::engine::{Input, SessionCommand, Submission, Waiter};
+use little_raft::engine::{EngineInput, SessionCommand, Submission, Waiter};
 use little_raft::error::{ProposeError, ReadError, UnknownCause};
 use little_raft::{Bytes, Committed, Once, Pending, Session, StateMachine};
 use little_raft_core::{Codec, EntryKind};
@@ -119,7 +119,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         random: &mut Random,
         call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> Input<Probe<M>> {
+    ) -> EngineInput<Probe<M>> {
         let has_sessions = M::response_codec().is_some();
         let (event, operation) = match random.below(10) {
             0..=1 if random.chance(500) => return self.read_newest(),
@@ -139,19 +139,19 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
     }
 
     /// Returns a read that sees all commands that were answered before it began.
-    pub(super) fn read_newest(&mut self) -> Input<Probe<M>> {
+    pub(super) fn read_newest(&mut self) -> EngineInput<Probe<M>> {
         let (pending, task) = look();
         let called = self.history.now;
         let read = Operation::Newest(called, self.committed, pending);
         self.open.push(read);
-        Input::Read(task)
+        EngineInput::Read(task)
     }
 
-    fn ask_leader(&self) -> (Input<Probe<M>>, Operation<M>) {
+    fn ask_leader(&self) -> (EngineInput<Probe<M>>, Operation<M>) {
         let (answer, pending) = Answer::new();
         let question = Bytes::from_static(b"how far is all?");
         (
-            Input::Ask(question, answer),
+            EngineInput::Ask(question, answer),
             Operation::Ask(self.committed, pending),
         )
     }
@@ -168,10 +168,10 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
     }
 
     /// Returns a read that sees all up to a token. The token may be of the future.
-    fn read_by_token(&mut self, random: &mut Random) -> (Input<Probe<M>>, Operation<M>) {
+    fn read_by_token(&mut self, random: &mut Random) -> (EngineInput<Probe<M>>, Operation<M>) {
         let index = random.between(self.answered / 2, self.answered + 3);
         let (read, task) = Read::new("reads by token", index);
-        (Input::ReadAtLeast(index, task), Operation::Read(read))
+        (EngineInput::ReadAtLeast(index, task), Operation::Read(read))
     }
 
     /// Returns a command for any term.
@@ -180,7 +180,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         random: &mut Random,
         call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> Input<Probe<M>> {
+    ) -> EngineInput<Probe<M>> {
         let (event, operation) = self.command(random, call, None, workload);
         self.open.push(operation);
         event
@@ -192,13 +192,13 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         call: Call,
         term: Option<u64>,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> (Input<Probe<M>>, Operation<M>) {
+    ) -> (EngineInput<Probe<M>>, Operation<M>) {
         let (tag, (answer, pending)) = (self.tag(), Answer::new());
         let mut proposal = Submission::command(tagged(tag, &workload(random)), answer);
         (proposal.term, proposal.within) = (term, Some(call.within));
         self.calls.insert(tag, call);
         let operation = Operation::Command { tag, term, pending };
-        (Input::Propose(proposal), operation)
+        (EngineInput::Propose(proposal), operation)
     }
 
     fn together(
@@ -206,7 +206,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         random: &mut Random,
         call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> (Input<Probe<M>>, Operation<M>) {
+    ) -> (EngineInput<Probe<M>>, Operation<M>) {
         let tags: Vec<u64> = (0..random.between(1, 4)).map(|_| self.tag()).collect();
         self.calls.insert(tags[0], call);
         let commands = tags.iter().map(|tag| tagged(*tag, &workload(random)));
@@ -215,7 +215,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         let waiter = Waiter::Responses(answer);
         let proposal = Submission::new(EntryKind::Commands, commands.to_bytes(), waiter);
         (
-            Input::Propose(proposal),
+            EngineInput::Propose(proposal),
             Operation::Together { tags, pending },
         )
     }
@@ -225,14 +225,14 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         &mut self,
         random: &mut Random,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> (Input<Probe<M>>, Operation<M>) {
+    ) -> (EngineInput<Probe<M>>, Operation<M>) {
         let is_over = random.chance(30);
         let session = self.session.as_mut().filter(|_| !is_over);
         let Some(session) = session else {
             let (answer, pending) = Answer::new();
             let payload = SessionCommand::Register.to_bytes();
             let proposal = Submission::new(EntryKind::Session, payload, Waiter::Session(answer));
-            return (Input::Propose(proposal), Operation::Register(pending));
+            return (EngineInput::Propose(proposal), Operation::Register(pending));
         };
         let (tag, once, command) = match self.again.pop() {
             Some(again) => {
@@ -255,7 +255,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
             command,
             pending,
         };
-        (Input::Propose(proposal), operation)
+        (EngineInput::Propose(proposal), operation)
     }
 
     /// Checks all operations that have ended.

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use little_raft::engine::Answer;
-use little_raft::engine::{Input, ReadTask, Submission, Wait};
+use little_raft::engine::{EngineInput, ReadTask, Submission, Wait};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::status::State;
 use little_raft::{Pending, StateMachine};
@@ -82,7 +82,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
                 None => {
                     let (answer, pending) = Answer::new();
                     let find = Find(finder.clone(), answer);
-                    self.give(id, Input::Read(Box::new(find)));
+                    self.give(id, EngineInput::Read(Box::new(find)));
                     OnDuty {
                         term,
                         found: Some(pending),
@@ -104,7 +104,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             let (answer, pending) = Answer::new();
             let mut submission = Submission::command(self.clients.unheard(&command), answer);
             submission.term = Some(on_duty.term);
-            self.give(id, Input::Propose(submission));
+            self.give(id, EngineInput::Propose(submission));
             on_duty.open.push((number, pending));
         }
     }

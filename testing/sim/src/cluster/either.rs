@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::io::{self, Read};
 use std::marker::PhantomData;
 
-use little_raft::engine::{Input, ReadTask};
+use little_raft::engine::{EngineInput, ReadTask};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::members::Membership;
 use little_raft::state_machine::ResponseCodec;
@@ -152,7 +152,7 @@ impl<M: StateMachine<Response: Debug>> Either<M> {
         }
     }
 
-    pub(super) fn give(&mut self, input: Input<Probe<M>>) {
+    pub(super) fn give(&mut self, input: EngineInput<Probe<M>>) {
         match self {
             Self::Full(it) => it.give(input),
             Self::Witness(it) => for_witness(input)
@@ -203,27 +203,29 @@ impl<M: StateMachine<Response: Debug>> Either<M> {
 }
 
 /// Returns the input for a witness's engine. Nobody can propose to a witness or read from it.
-fn for_witness<M: StateMachine<Response: Debug>>(input: Input<Probe<M>>) -> Option<Input<Bare<M>>> {
+fn for_witness<M: StateMachine<Response: Debug>>(
+    input: EngineInput<Probe<M>>,
+) -> Option<EngineInput<Bare<M>>> {
     Some(match input {
-        Input::Propose(proposal) => {
+        EngineInput::Propose(proposal) => {
             proposal.waiter.fail(ProposeError::NoLeader);
             return None;
         }
-        Input::ChangeMembers(request) => Input::ChangeMembers(request),
-        Input::TransferLeadership(request) => Input::TransferLeadership(request),
-        Input::Read(task) | Input::ReadAtLeast(_, task) => {
+        EngineInput::ChangeMembers(request) => EngineInput::ChangeMembers(request),
+        EngineInput::TransferLeadership(request) => EngineInput::TransferLeadership(request),
+        EngineInput::Read(task) | EngineInput::ReadAtLeast(_, task) => {
             task.fail(ReadError::NoLeader);
             return None;
         }
-        Input::Ask(question, answer) => Input::Ask(question, answer),
-        Input::Applied(applied) => Input::Applied(applied),
-        Input::SnapshotSaved(base) => Input::SnapshotSaved(base),
-        Input::PieceStored(piece) => Input::PieceStored(piece),
-        Input::Reading(to, reading) => Input::Reading(to, reading),
-        Input::Found(id, address) => Input::Found(id, address),
-        Input::Refused(refused) => Input::Refused(refused),
-        Input::Skip(command) => Input::Skip(command),
-        Input::Raft(input) => Input::Raft(input),
+        EngineInput::Ask(question, answer) => EngineInput::Ask(question, answer),
+        EngineInput::Applied(applied) => EngineInput::Applied(applied),
+        EngineInput::SnapshotSaved(base) => EngineInput::SnapshotSaved(base),
+        EngineInput::PieceStored(piece) => EngineInput::PieceStored(piece),
+        EngineInput::Reading(to, reading) => EngineInput::Reading(to, reading),
+        EngineInput::Found(id, address) => EngineInput::Found(id, address),
+        EngineInput::Refused(refused) => EngineInput::Refused(refused),
+        EngineInput::Skip(command) => EngineInput::Skip(command),
+        EngineInput::Raft(input) => EngineInput::Raft(input),
     })
 }
 

@@ -5,10 +5,10 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use little_raft::engine::Answer;
-use little_raft::engine::{ChangeRequest, Input};
+use little_raft::engine::{ChangeRequest, EngineInput};
 use little_raft::{ReplicaId, StateMachine};
 use little_raft_core::message::{Body, RequestVote, VoteKind};
-use little_raft_core::{Change, Position, Role};
+use little_raft_core::{Change, Input, Position, Role};
 
 use super::conditions;
 use super::disk::Failure;
@@ -167,7 +167,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         self.say(format!("{id} gets a forged {:?}", forged.body));
         // It may come from a later start of its sender than those that were heard.
         self.checks.arrives(self.now, &forged);
-        self.give(id, Input::message(forged));
+        self.give(id, EngineInput::message(forged));
     }
 
     pub(super) fn kill(&mut self, id: u64) {
@@ -331,7 +331,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
                 // A replica with a timing of its own must work with the others, both as a leader and as a follower.
                 timing.heartbeat = Duration::from_millis(20);
                 timing.election = self.timing.election;
-                self.give(id, Input::Raft(little_raft_core::Input::SetTiming(timing)));
+                self.give(id, EngineInput::Raft(Input::SetTiming(timing)));
             }
             false => self.propose_change(id, vec![Change::SetTiming(timing)], None),
         }
@@ -362,6 +362,6 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             replaces,
             pending,
         });
-        self.give(by, Input::ChangeMembers(Box::new(request)));
+        self.give(by, EngineInput::ChangeMembers(Box::new(request)));
     }
 }

@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 
 use little_raft::engine::Answer;
-use little_raft::engine::{Input, TransferRequest};
+use little_raft::engine::{EngineInput, TransferRequest};
 use little_raft::{ReplicaId, StateMachine};
 
 use super::fault::Fault;
@@ -50,7 +50,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         let to = Some(ReplicaId(id));
         self.give(
             leader,
-            Input::TransferLeadership(TransferRequest { to, answer }),
+            EngineInput::TransferLeadership(TransferRequest { to, answer }),
         );
     }
 }

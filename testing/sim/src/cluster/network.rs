@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use little_raft::engine::{Answer, ChangeRequest, Input, check_expected, may_be_expected};
+use little_raft::engine::{Answer, ChangeRequest, EngineInput, check_expected, may_be_expected};
 use little_raft::error::MembersError;
 use little_raft::members::Membership;
 use little_raft::{Pending, ReplicaId, StateMachine};
@@ -70,7 +70,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         connections.retain(|(from, to), _| *from != id && *to != id);
         let home = self.network.home(id);
         home.known = Addresses::default();
-        let found = Input::Found(ReplicaId(id), home.address.clone());
+        let found = EngineInput::Found(ReplicaId(id), home.address.clone());
         self.give(id, found);
     }
 
@@ -107,7 +107,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             self.reach("a replica was found at an address that was not recorded");
         }
         self.network.connections.insert((from, to), found.clone());
-        self.give(from, Input::Found(ReplicaId(to), found));
+        self.give(from, EngineInput::Found(ReplicaId(to), found));
         true
     }
 
@@ -288,7 +288,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         let (answer, pending) = Answer::new();
         let request = ChangeRequest::to_join(&newcomer, answer);
         self.joins.push(Joining { id, asked, pending });
-        self.give(asked, Input::ChangeMembers(Box::new(request)));
+        self.give(asked, EngineInput::ChangeMembers(Box::new(request)));
     }
 
     /// Starts the replicas that were let in. Whoever got no clear answer asks again, as an operator would.

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use little_raft::builtin::WalStorage;
 use little_raft::cluster::Message;
 use little_raft::engine::{
-    Applier, ApplierConfig, ApplyWork, Begun, Engine, EngineConfig, FileWork, Files, Input, Job,
-    Label, LogWork, LogWriter, Opening, PieceReader, ReadTask, Reading, Recording, Source,
+    Applier, ApplierConfig, ApplyWork, Begun, Engine, EngineConfig, EngineInput, FileWork, Files,
+    Job, Label, LogWork, LogWriter, Opening, PieceReader, ReadTask, Reading, Recording, Source,
     StoredPiece, Whole, save,
 };
 use little_raft::error::StopReason;
@@ -21,7 +21,7 @@ use little_raft::status::State;
 use little_raft::storage::{Base, Founding, SnapshotFiles, Write};
 use little_raft::{ReplicaId, StateMachine};
 use little_raft_core::message::SnapshotOutcome;
-use little_raft_core::{Config, Entry, Input as RaftInput, Now};
+use little_raft_core::{Config, Entry, Input, Now};
 use little_raft_wal::Options;
 
 use super::checks::{Durable, Watched};
@@ -68,7 +68,7 @@ pub(super) struct Replica<M: StateMachine> {
     piece_bytes: usize,
     /// When it started, on its monotonic clock.
     began: u64,
-    inbox: VecDeque<Input<M>>,
+    inbox: VecDeque<EngineInput<M>>,
     /// Whether a deadline has come.
     is_woken: bool,
     writes: Vec<LogWork>,
@@ -214,7 +214,7 @@ impl<M: StateMachine> Replica<M> {
         self.is_woken = true;
     }
 
-    pub(super) fn give(&mut self, input: Input<M>) {
+    pub(super) fn give(&mut self, input: EngineInput<M>) {
         self.inbox.push_back(input);
     }
 
@@ -252,8 +252,8 @@ impl<M: StateMachine> Replica<M> {
         self.is_late_for = None;
         let term = self.engine.raft().term();
         if let Some(read) = self.late_read.take_if(|read| read.term == term) {
-            let fetched = RaftInput::Fetched(read.to, read.entries);
-            self.give(Input::Raft(fetched));
+            let fetched = Input::Fetched(read.to, read.entries);
+            self.give(EngineInput::Raft(fetched));
         }
     }
 
@@ -336,7 +336,7 @@ impl<M: StateMachine> Replica<M> {
             let (data, done) = (reader.stream.slice(begin..end), end == reader.stream.len());
             let piece = reader.label.piece(offset, data, done);
             let reading = Reading::Piece(piece.into());
-            self.inbox.push_back(Input::Reading(*to, reading));
+            self.inbox.push_back(EngineInput::Reading(*to, reading));
         }
     }
 
@@ -351,8 +351,8 @@ impl<M: StateMachine> Replica<M> {
         if raft.term() > read.term || self.is_late_for.take_if(|to| *to == read.to).is_some() {
             self.late_read = Some(read);
         } else {
-            let fetched = RaftInput::Fetched(read.to, read.entries);
-            self.give(Input::Raft(fetched));
+            let fetched = Input::Fetched(read.to, read.entries);
+            self.give(EngineInput::Raft(fetched));
         }
         came
     }
@@ -367,8 +367,8 @@ impl<M: StateMachine> Replica<M> {
         for fetch in fetches {
             let is_same = |read: &mut Read| (read.to, read.first) == (fetch.to, fetch.first);
             if let Some(read) = self.late_read.take_if(is_same) {
-                let fetched = RaftInput::Fetched(read.to, read.entries);
-                self.give(Input::Raft(fetched));
+                let fetched = Input::Fetched(read.to, read.entries);
+                self.give(EngineInput::Raft(fetched));
             }
             let raft = self.engine.raft();
             if raft.state() == State::Leader && fetch.last > raft.committed() {
@@ -383,7 +383,7 @@ impl<M: StateMachine> Replica<M> {
             FileWork::Piece(_, piece) => piece.data.is_empty() && !piece.done,
             FileWork::Fetch(fetch) => {
                 let (first, term) = (fetch.first, self.engine.raft().term());
-                if let Input::Raft(RaftInput::Fetched(to, entries)) = self.files.run::<M>(work) {
+                if let EngineInput::Raft(Input::Fetched(to, entries)) = self.files.run::<M>(work) {
                     self.fetched = Some(Read {
                         to,
                         first,
@@ -396,7 +396,7 @@ impl<M: StateMachine> Replica<M> {
         };
         let input = self.files.run(work);
         let mut came = Came::default();
-        if let Input::PieceStored(StoredPiece { from, reply, .. }) = &input {
+        if let EngineInput::PieceStored(StoredPiece { from, reply, .. }) = &input {
             if let (true, SnapshotOutcome::Stored(length)) = (is_question, reply.outcome) {
                 came.reached = Some(begun(length, self.received_from, *from));
                 came.begins_snapshot = true;
@@ -411,7 +411,7 @@ impl<M: StateMachine> Replica<M> {
         let writes = mem::take(&mut self.writes);
         let outcome = self.log.run(writes).map_err(|error| error.to_string())?;
         self.is_full = outcome.retry;
-        outcome.tell(|input| self.give(Input::Raft(input)));
+        outcome.tell(|input| self.give(EngineInput::Raft(input)));
         if random.chance(50) {
             self.log.idle().map_err(|error| error.to_string())?;
         }
@@ -428,24 +428,24 @@ impl<M: StateMachine> Replica<M> {
         let done = self.applier.run(work).map_err(|error| error.to_string())?;
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
-            self.give(Input::Applied(applied));
+            self.give(EngineInput::Applied(applied));
             // The algorithm allows for late reports. So an old report may come again after a newer one.
             let late = before.filter(|_| random.chance(20));
-            let late = late.map(|index| Input::Raft(RaftInput::Applied(index)));
+            let late = late.map(|index| EngineInput::Raft(Input::Applied(index)));
             self.inbox.extend(late);
         }
         if let Some((question, answer)) = done.answered {
-            self.give(Input::Raft(RaftInput::Answer(question, answer)));
+            self.give(EngineInput::Raft(Input::Answer(question, answer)));
         }
         if let Some(to) = done.source_failed {
-            self.give(Input::Reading(to, Reading::Failed));
+            self.give(EngineInput::Reading(to, Reading::Failed));
         }
         match done.job {
             None => {}
             Some(Job::Save(base, whole)) => self.saving = Some((base, whole)),
             Some(Job::Serve(to, source)) => {
                 let found = self.open(to, source).unwrap_or(Reading::Failed);
-                self.give(Input::Reading(to, found));
+                self.give(EngineInput::Reading(to, found));
             }
         }
         Ok(())
@@ -470,7 +470,7 @@ impl<M: StateMachine> Replica<M> {
     fn run_saver(&mut self) {
         if let Some((base, mut whole)) = self.saving.take() {
             let saved = save(&*self.snapshots, &base, &mut whole);
-            self.give(Input::SnapshotSaved(saved.is_ok().then_some(base)));
+            self.give(EngineInput::SnapshotSaved(saved.is_ok().then_some(base)));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use little_raft::engine::Answer;
-use little_raft::engine::{Input, TransferRequest};
+use little_raft::engine::{EngineInput, TransferRequest};
 use little_raft::error::TransferError;
 use little_raft::{Pending, ReplicaId, StateMachine};
 
@@ -24,7 +24,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         let to = is_named.then(|| ReplicaId(self.random.pick(&others)));
         self.give(
             id,
-            Input::TransferLeadership(TransferRequest { to, answer }),
+            EngineInput::TransferLeadership(TransferRequest { to, answer }),
         );
     }
 

@@ -6,14 +6,14 @@ use std::io;
 use std::time::Duration;
 
 use little_raft::cluster::{Message, cluster_id};
-use little_raft::engine::{ApplierConfig, EngineConfig, Input};
+use little_raft::engine::{ApplierConfig, EngineConfig, EngineInput};
 use little_raft::error::StopReason;
 use little_raft::members::Member;
 use little_raft::record::playback::{self, Record};
 use little_raft::status::State;
 use little_raft::storage::Founding;
 use little_raft::{ReplicaId, StateMachine, Timing};
-use little_raft_core::{Entry, Leases, Now};
+use little_raft_core::{Entry, Input, Leases, Now};
 
 use super::calls::Call;
 use super::checks::{Checks, Durable, Step};
@@ -333,11 +333,11 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
                     seat.heard = self.now;
                     self.checks.arrives(self.now, &message);
                 }
-                self.give(to, Input::message(message.into()));
+                self.give(to, EngineInput::message(message.into()));
             }
             Due::Unreachable(id, peer) => {
-                let input = little_raft_core::Input::Unreachable(ReplicaId(peer));
-                self.give(id, Input::Raft(input));
+                let input = Input::Unreachable(ReplicaId(peer));
+                self.give(id, EngineInput::Raft(input));
             }
             Due::Ask => self.ask(),
             Due::Fault => self.next_fault(),
@@ -485,7 +485,7 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         }
     }
 
-    pub(super) fn give(&mut self, id: u64, input: Input<Probe<M>>) {
+    pub(super) fn give(&mut self, id: u64, input: EngineInput<Probe<M>>) {
         let running = self
             .seats
             .get_mut(&id)

@@ -51,7 +51,7 @@ impl<M: StateMachine> Engine<M> {
             snapshot_sender,
             news: News::new(engine.is_observed, raft.membership().version),
             raft: Recorded::new(raft),
-            outputs: Outputs::default(),
+            outputs: EngineOutputs::default(),
         })
     }
 

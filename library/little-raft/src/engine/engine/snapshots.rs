@@ -1,7 +1,7 @@
 //! The snapshots that the engine has saved, sent and received, and the log that they make needless.
 
 use little_raft_core::message::{Body, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{Base, Now, ReplicaId};
+use little_raft_core::{Base, Input, Now, ReplicaId};
 
 use super::Engine;
 use crate::engine::machine::applier::ApplyWork;
@@ -36,7 +36,7 @@ impl<M: StateMachine> Engine<M> {
             })
         });
         if let Some(index) = self.compaction.due(followers) {
-            self.raft.step(now, little_raft_core::Input::Compact(index));
+            self.raft.step(now, Input::Compact(index));
         }
     }
 
@@ -50,7 +50,7 @@ impl<M: StateMachine> Engine<M> {
             .push(self.raft.snapshot_message(from, reply));
         if is_whole {
             self.news.add(Event::SnapshotReceived(from, base.position));
-            let input = little_raft_core::Input::SnapshotStored(base);
+            let input = Input::SnapshotStored(base);
             self.raft.step(now, input);
         }
     }

@@ -1,7 +1,7 @@
 //! Finds news for the observer in what goes into the algorithm, and in what comes out of it.
 
 use little_raft_core::message::Body;
-use little_raft_core::{Input, Message, Now, Raft, State};
+use little_raft_core::{Input, Message, Now, Raft, RaftEvent, State};
 
 use crate::engine::observed::round_trips::RoundTrips;
 use crate::engine::observed::stages::{Reached, Stages};
@@ -67,7 +67,7 @@ impl News {
     }
 
     /// The algorithm has this to say.
-    pub(in crate::engine) fn look_at_event(&mut self, event: little_raft_core::Event) {
+    pub(in crate::engine) fn look_at_event(&mut self, event: RaftEvent) {
         if self.strangers.is_news(&event) {
             self.events.push(Event::Raft(event));
         }

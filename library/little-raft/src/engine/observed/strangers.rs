@@ -1,6 +1,6 @@
 //! Remembers what is wrong with other replicas. Each thing is told once, because it comes back with every heartbeat.
 
-use little_raft_core::Event;
+use little_raft_core::RaftEvent;
 
 /// How many are told at most. An honest group has fewer.
 const TOLD_MAX: usize = 64;
@@ -8,17 +8,17 @@ const TOLD_MAX: usize = 64;
 /// The events that were told.
 #[derive(Default)]
 pub(in crate::engine) struct Strangers {
-    told: Vec<Event>,
+    told: Vec<RaftEvent>,
 }
 
 impl Strangers {
     /// Whether the event is to be told: it is about the replica itself, or was not told before.
-    pub(in crate::engine) fn is_news(&mut self, event: &Event) -> bool {
-        let is_about_another = matches!(event, Event::Ignored(..) | Event::LostEntries(..));
+    pub(in crate::engine) fn is_news(&mut self, event: &RaftEvent) -> bool {
+        let is_about_another = matches!(event, RaftEvent::Ignored(..) | RaftEvent::LostEntries(..));
         !is_about_another || self.is_new(event)
     }
 
-    fn is_new(&mut self, event: &Event) -> bool {
+    fn is_new(&mut self, event: &RaftEvent) -> bool {
         let is_news = self.told.len() < TOLD_MAX && !self.told.contains(event);
         if is_news {
             self.told.push(event.clone());
@@ -36,7 +36,8 @@ mod tests {
     #[test]
     fn a_stranger_is_told_of_once_a_reason() {
         let mut strangers = Strangers::default();
-        let mut is_news = |id, reason| strangers.is_news(&Event::Ignored(ReplicaId(id), reason));
+        let mut is_news =
+            |id, reason| strangers.is_news(&RaftEvent::Ignored(ReplicaId(id), reason));
         assert!(is_news(1, IgnoreReason::SenderIncarnation));
         assert!(!is_news(1, IgnoreReason::SenderIncarnation));
         assert!(is_news(1, IgnoreReason::OtherRecipient));

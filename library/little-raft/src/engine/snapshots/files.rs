@@ -4,9 +4,9 @@ use std::io::Write;
 use std::sync::Arc;
 
 use little_raft_core::message::{Content, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{Base, Fetch, ReplicaId};
+use little_raft_core::{Base, Fetch, Input, ReplicaId};
 
-use crate::engine::inputs::Input;
+use crate::engine::inputs::EngineInput;
 use crate::engine::snapshots::pieces::is_whole;
 use crate::error::StorageError;
 use crate::event::Observer;
@@ -62,14 +62,14 @@ impl Files {
     }
 
     /// Does one piece of work. Returns the result for the engine.
-    pub fn run<M: StateMachine>(&mut self, work: FileWork) -> Input<M> {
+    pub fn run<M: StateMachine>(&mut self, work: FileWork) -> EngineInput<M> {
         match work {
-            FileWork::Fetch(fetch) => Input::Raft(self.fetch(&fetch)),
-            FileWork::Piece(from, piece) => Input::PieceStored(self.receive(from, &piece)),
+            FileWork::Fetch(fetch) => EngineInput::Raft(self.fetch(&fetch)),
+            FileWork::Piece(from, piece) => EngineInput::PieceStored(self.receive(from, &piece)),
         }
     }
 
-    fn fetch(&self, fetch: &Fetch) -> little_raft_core::Input {
+    fn fetch(&self, fetch: &Fetch) -> Input {
         let read = self
             .reader
             .entries(fetch.first, fetch.last, fetch.bytes_max);
@@ -82,7 +82,7 @@ impl Files {
             ));
             Vec::new()
         });
-        little_raft_core::Input::Fetched(fetch.to, entries)
+        Input::Fetched(fetch.to, entries)
     }
 
     fn receive(&mut self, from: ReplicaId, piece: &InstallSnapshot) -> StoredPiece {

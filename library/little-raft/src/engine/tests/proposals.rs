@@ -34,7 +34,10 @@ impl Follower {
 
     fn propose(&mut self, command: &'static str) -> Pending<(), ProposeError> {
         let (answer, pending) = Answer::new();
-        self.step(Input::Propose(Submission::command(command.into(), answer)));
+        self.step(EngineInput::Propose(Submission::command(
+            command.into(),
+            answer,
+        )));
         pending
     }
 
@@ -95,7 +98,7 @@ impl Follower {
             body,
             ..heartbeat()
         };
-        self.step(Input::message(message.into()));
+        self.step(EngineInput::message(message.into()));
     }
 
     /// Lets time pass while the leader lives.
@@ -105,7 +108,7 @@ impl Follower {
     }
 
     /// Gives an input, and does all work that follows from it.
-    fn step(&mut self, input: Input<Nothing>) {
+    fn step(&mut self, input: EngineInput<Nothing>) {
         let mut inputs = vec![input];
         while !inputs.is_empty() || self.engine.deadline() <= self.now.monotonic {
             inputs
@@ -118,15 +121,15 @@ impl Follower {
                     self.forwards.push(forward);
                 }
             }
-            let flushed = |work: LogWork| little_raft_core::Input::Flushed(work.write.number);
-            inputs.extend(outputs.write.map(flushed).map(Input::Raft));
+            let flushed = |work: LogWork| Input::Flushed(work.write.number);
+            inputs.extend(outputs.write.map(flushed).map(EngineInput::Raft));
             for work in outputs
                 .apply
                 .into_iter()
                 .filter(|it| matches!(it, ApplyWork::Batch(_)))
             {
                 let done = self.applier.run(work).expect("it is applied");
-                inputs.extend(done.applied.map(Input::Applied));
+                inputs.extend(done.applied.map(EngineInput::Applied));
             }
             outputs.ended.wake_all();
         }
@@ -252,7 +255,7 @@ fn a_command_that_a_snapshot_may_cover_is_unknown_and_not_sent_again() {
         membership: follower.engine.raft().membership().clone(),
         ..Base::default()
     };
-    follower.step(Input::Raft(little_raft_core::Input::SnapshotStored(base)));
+    follower.step(EngineInput::Raft(Input::SnapshotStored(base)));
     assert_eq!(
         ended(pending),
         Err(ProposeError::Unknown(UnknownCause::Snapshot))

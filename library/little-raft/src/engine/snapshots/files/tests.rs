@@ -44,7 +44,7 @@ impl Receiver {
 
 fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
     match store.run::<Nothing>(FileWork::Piece(from, piece.into())) {
-        Input::PieceStored(stored) => stored.reply.outcome,
+        EngineInput::PieceStored(stored) => stored.reply.outcome,
         _ => panic!("a piece was to be stored"),
     }
 }

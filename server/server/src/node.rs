@@ -41,7 +41,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The replica, as the API uses it.
 #[derive(Clone)]
-pub struct Engine {
+pub struct Node {
     replica: Replica<Store>,
     request_bytes_max: usize,
     metrics: Arc<Metrics>,
@@ -49,8 +49,8 @@ pub struct Engine {
     has_caught_up: Arc<AtomicBool>,
 }
 
-impl Engine {
-    /// Creates an engine that proposes commands of up to `request_bytes_max` bytes to `replica`, and counts and times them.
+impl Node {
+    /// Creates a node that proposes commands of up to `request_bytes_max` bytes to `replica`, and counts and times them.
     pub fn new(
         replica: Replica<Store>,
         request_bytes_max: usize,
