@@ -43,9 +43,12 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     for id in 1..=4 {
         let _ = fs::remove_dir_all(env::temp_dir().join(format!("members-{id}")));
     }
-    let founders = [start(1)?, start(2)?, start(3)?];
-    println!("replica 1 counted to {}", founders[0].propose("+1").wait()?);
-    replace_first(&founders[1])?;
+    let initial_members = [start(1)?, start(2)?, start(3)?];
+    println!(
+        "replica 1 counted to {}",
+        initial_members[0].propose("+1").wait()?
+    );
+    replace_first(&initial_members[1])?;
     let fourth = join(&members[1].1)?;
     println!("replica 4 counted to {}", fourth.propose("+1").wait()?);
     let mut watch = fourth.watch_status();

@@ -7,7 +7,7 @@ use std::{env, fs};
 use little_raft::builtin::MemoryCluster;
 use little_raft::error::StorageError;
 use little_raft::storage::{
-    Base, Entry, Founding, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles,
+    Base, Bootstrap, Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles,
     SnapshotSink, SnapshotStream, Space, Write,
 };
 use little_raft::{Codec, Position, Replica, Storage, testing};
@@ -49,7 +49,7 @@ impl InDatabase {
 }
 
 impl Storage for InDatabase {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
         let transaction = self.0.begin_write().map_err(failed)?;
         transaction.open_table(LOG).map_err(failed)?;
         transaction.open_table(STATE).map_err(failed)?;
@@ -57,13 +57,13 @@ impl Storage for InDatabase {
         transaction.commit().map_err(failed)?;
         let known: Option<Identity> = self.state("identity")?;
         let mut identity = known.unwrap_or(Identity {
-            cluster: founding.cluster,
-            replica: founding.replica,
-            incarnation: founding.incarnation,
+            cluster: bootstrap.cluster,
+            replica: bootstrap.replica,
+            directory_id: bootstrap.directory_id,
             boot: 0,
-            founders: founding.founders.clone(),
+            initial_members: bootstrap.initial_members.clone(),
         });
-        if (identity.cluster, identity.replica) != (founding.cluster, founding.replica) {
+        if (identity.cluster, identity.replica) != (bootstrap.cluster, bootstrap.replica) {
             return Err(StorageError::fatal(
                 "the database belongs to another replica",
             ));

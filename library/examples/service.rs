@@ -72,7 +72,7 @@ async fn main() -> Result<(), Box<dyn error::Error>> {
     let at = |id: u64| (id, format!("127.0.0.1:700{id}"));
     let replica = Replica::builder(id.parse::<u64>()?).data_dir(format!("data-{id}"));
     let replica = match arguments.next() {
-        // The first three found the group.
+        // The first three bootstrap the group.
         None => replica.members([1, 2, 3].map(at)),
         // Any member lets others in.
         Some(member) => replica.join(member).address(format!("127.0.0.1:700{id}")),

@@ -34,7 +34,7 @@ impl ReplaceOptions {
         let client = Client::new([self.at.as_str()]);
         client.members(PATIENCE)?;
         eprintln!(
-            "replica {id} is let in at {address} and gets all data; this may take some minutes"
+            "replica {id} is accepted at {address} and gets all data; this may take some minutes"
         );
         let change = MemberChange::new().replace(old, *id, address);
         client.change_members(change.within(TRANSFER))?;

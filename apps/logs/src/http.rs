@@ -267,7 +267,7 @@ async fn grafana_gets_its_histogram() {
 }
 
 #[tokio::test]
-async fn strangers_change_nothing() {
+async fn unauthenticated_clients_change_nothing() {
     let users = Users::parse("ann:secret").expect("it is right");
     let client = Client::with(Some(users));
     let body = line("mail", client.service.time(), "x").to_string();

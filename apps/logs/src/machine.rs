@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use little_raft::state_machine::{LibraryState};
+use little_raft::state_machine::LibraryState;
 use little_raft::{Entry, Position, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;

@@ -15,7 +15,7 @@ use crate::frames::Frames;
 use crate::pages::{Page, PagesError, Stamp};
 use crate::staged::{Progress, Staged};
 use crate::turns::Turns;
-use crate::view::{Header, View, Whole};
+use crate::view::{FullSnapshot, Header, View};
 
 /// A command of the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -209,7 +209,7 @@ impl Machine {
 
 impl StateMachine for Machine {
     type Response = Outcome;
-    type Snapshot = Whole;
+    type Snapshot = FullSnapshot;
 
     fn apply(&mut self, entry: Entry<'_>) -> Outcome {
         let Ok(command) = postcard::from_bytes(entry.command) else {
@@ -236,10 +236,10 @@ impl StateMachine for Machine {
         Some((Position::new(index, term), library))
     }
 
-    fn snapshot(&self) -> io::Result<Whole> {
+    fn snapshot(&self) -> io::Result<FullSnapshot> {
         let view = View::open(&self.directory).map_err(io::Error::other)?;
         let staged = self.staged.clone();
-        Ok(Whole { view, staged })
+        Ok(FullSnapshot { view, staged })
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {

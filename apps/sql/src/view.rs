@@ -83,14 +83,14 @@ impl View {
 }
 
 /// All that a replica needs to go on: the database, and what is staged.
-pub struct Whole {
+pub struct FullSnapshot {
     /// The database.
     pub view: View,
     /// The staged pages.
     pub staged: Staged,
 }
 
-impl Snapshot for Whole {
+impl Snapshot for FullSnapshot {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let header = Header {
             stamp: self.view.stamp,

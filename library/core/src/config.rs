@@ -12,8 +12,8 @@ pub struct Config {
     pub cluster: u64,
     /// This replica.
     pub id: ReplicaId,
-    /// Its data directory.
-    pub incarnation: u64,
+    /// The id of its data directory.
+    pub directory_id: u64,
     /// The number of this start, as [`Identity::number_start`] makes it. It should be greater than at any earlier start.
     pub boot: u64,
     /// The heartbeat interval and the election timeout.
@@ -24,9 +24,9 @@ pub struct Config {
     /// Serve reads by leases instead of rounds of heartbeats. All replicas must have the same setting. Only safe if the
     /// clocks keep to the stated drift.
     pub leases: Option<Leases>,
-    /// How long a founder without data waits for other founders that don't answer whether the group exists already (rule
-    /// 13). With zero it doesn't ask.
-    pub founding_wait: Duration,
+    /// How long an initial member without data waits for the others that don't answer whether the group exists already
+    /// (rule 13). With zero it doesn't ask.
+    pub bootstrap_wait: Duration,
     /// The seed of the random election timeouts. Id and boot are mixed in, so all replicas may have the same seed.
     pub seed: u64,
     /// The most bytes of entries in one message. A single larger entry is still sent.
@@ -50,13 +50,13 @@ impl Config {
         Self {
             cluster: identity.cluster,
             id: identity.replica,
-            incarnation: identity.incarnation,
+            directory_id: identity.directory_id,
             boot: identity.boot,
             timing: Timing::default(),
             witness: false,
             leases: None,
-            founding_wait: Duration::from_secs(10),
-            seed: identity.incarnation,
+            bootstrap_wait: Duration::from_secs(10),
+            seed: identity.directory_id,
             message_bytes_max: 256 << 10,
             in_flight_bytes_max: 4 << 20,
             in_flight_messages_max: 8,

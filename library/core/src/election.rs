@@ -123,7 +123,7 @@ impl Raft {
             return self.common.report_refusal(from, refusal);
         }
         if !self.common.may_vote() {
-            return self.common.report_refusal(from, VoteRefusal::NoPart);
+            return self.common.report_refusal(from, VoteRefusal::MayNotVote);
         }
         if !self.adopt_term(from, term, false) {
             return;
@@ -159,7 +159,7 @@ impl Raft {
         }
         let common = &mut self.common;
         let refusal = match common.leader {
-            _ if !common.may_vote() => Some(VoteRefusal::NoPart),
+            _ if !common.may_vote() => Some(VoteRefusal::MayNotVote),
             leader if supports_leader => Some(VoteRefusal::HasLeader(leader)),
             _ if term < common.term => Some(VoteRefusal::OldTerm),
             _ => common.reason_of_log(request.last),
@@ -174,8 +174,8 @@ impl Raft {
         self.campaign_for_log(refusal);
     }
 
-    /// A candidate was refused for its older log. A replica that isn't fit then campaigns at once, because no fit replica may have
-    /// the newest entries.
+    /// A candidate was refused for its older log. A replica that isn't able to lead then campaigns at once: perhaps none
+    /// that is able has the newest entries.
     fn campaign_for_log(&mut self, refusal: Option<VoteRefusal>) {
         let Some(VoteRefusal::OldLog(last)) = refusal else {
             return;
@@ -184,14 +184,14 @@ impl Raft {
         // A witness whose log begins later can't bring the candidate up to date. Another may, so that one goes first.
         let can_help = !common.config.witness || common.log.base().index <= last.index;
         let is_follower = matches!(self.state, ServerState::Follower);
-        if is_follower && can_help && !common.is_fit() {
+        if is_follower && can_help && !common.is_able_to_lead() {
             self.election_timeout();
         }
     }
 
     /// The reply is of the current term: an older one was dropped, and a newer one has ended the campaign.
     pub(crate) fn handle_request_vote_reply(&mut self, from: ReplicaId, reply: RequestVoteReply) {
-        self.common.founder_answered(from);
+        self.common.initial_member_answered(from);
         let ServerState::Candidate(candidate) = &self.state else {
             return;
         };
@@ -233,7 +233,7 @@ impl Raft {
     /// The leader transfers leadership to this replica (thesis, section 3.10).
     pub(crate) fn handle_timeout_now(&mut self, from: ReplicaId) {
         let common = &self.common;
-        if common.leader == Some(from) && common.is_fit() && common.may_campaign() {
+        if common.leader == Some(from) && common.is_able_to_lead() && common.may_campaign() {
             let transfer = RaftEvent::Campaigns(Campaign::Transfer(from));
             self.common.out.events.push(transfer);
             self.become_candidate(VoteKind::Transfer);

@@ -199,7 +199,7 @@ impl Common {
         Body::AppendEntriesReply(AppendEntriesReply {
             stamp,
             promise,
-            is_fit: self.is_fit(),
+            is_able_to_lead: self.is_able_to_lead(),
             outcome,
         })
     }

@@ -112,7 +112,7 @@ impl Leader {
     pub(crate) fn heartbeat_timeout(&mut self, common: &mut Common) {
         let now = common.now.monotonic;
         self.transfer.take_if(|transfer| now >= transfer.until);
-        self.hand_over_if_unfit(common);
+        self.hand_over_if_unable_to_lead(common);
         if self.transfer.is_none() {
             // A transfer that has failed may have held it up.
             self.continue_change(common);
@@ -183,13 +183,14 @@ impl Leader {
         })
     }
 
-    /// A leader that isn't fit has to bring the log of a successor up to date. Returns since when its disk has not given it the
-    /// entries for that, or the present time.
+    /// A leader that isn't able to lead has to bring the log of a successor up to date. Returns since when its disk has not
+    /// given it the entries for that, or the present time.
     fn successor_waits_since(&self, common: &Common) -> u64 {
         let members = common.log.membership();
         let waits = |id: ReplicaId, peer: &Progress| {
-            let could_lead = members.may_lead(id) && peer.is_fit && peer.is_in_contact(common);
-            could_lead && peer.fetching == peer.next_index && !common.is_fit()
+            let could_lead =
+                members.may_lead(id) && peer.is_able_to_lead && peer.is_in_contact(common);
+            could_lead && peer.fetching == peer.next_index && !common.is_able_to_lead()
         };
         let waiting = self.progress.iter().filter(|(id, peer)| waits(**id, peer));
         let since = waiting.map(|(_, peer)| peer.progress_at).min();

@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::{Apply, Base, Entry, Membership, Position, Restored, Runs, codec_struct};
+use crate::{Apply, Base, Chunks, Entry, Membership, Position, Restored, codec_struct};
 
 /// The log of a replica. Older entries are only in storage.
 #[derive(Clone, Debug, Hash)]
@@ -17,7 +17,7 @@ pub(crate) struct Log {
     /// The membership at the base, then those in the log, each with its index. Invariant: never empty.
     memberships: Vec<(u64, Membership)>,
     /// The newest entries. Invariant: they are consecutive up to `last`, and include all entries that are not durable.
-    cache: Runs,
+    cache: Chunks,
     last: u64,
     /// The latest time of all entries so far.
     pub(crate) time: u64,
@@ -54,8 +54,8 @@ impl Log {
     /// The memberships above the base are added by [`append_membership`](Self::append_membership).
     pub(crate) fn new(restored: Restored) -> Self {
         let (base, last) = (restored.base, restored.last);
-        let mut cache = Runs::default();
-        cache.push_run(restored.tail.into());
+        let mut cache = Chunks::default();
+        cache.push_chunk(restored.tail.into());
         Self {
             terms: [[base.position].into(), restored.terms].concat(),
             terms_before: base.terms,
@@ -148,7 +148,7 @@ impl Log {
             .map(|(_, membership)| membership)
     }
 
-    /// Returns the first index at which the members are known. A replica that joined later doesn't know the founders: it
+    /// Returns the first index at which the members are known. A replica that joined later doesn't know the initial members: it
     /// knows the members only from the first membership in its log on.
     pub(crate) fn members_known_from(&self) -> u64 {
         let mut memberships = self.memberships.iter();
@@ -184,7 +184,7 @@ impl Log {
 
     pub(crate) fn append_all(&mut self, entries: Arc<[Entry]>) {
         entries.iter().for_each(|entry| self.advance_last(entry));
-        self.cache.push_run(entries);
+        self.cache.push_chunk(entries);
     }
 
     fn advance_last(&mut self, entry: &Entry) {
@@ -231,7 +231,7 @@ impl Log {
         self.memberships.insert(0, (index, base.membership.clone()));
         self.cache.shrink(0, index);
         if !keeps_rest {
-            self.cache = Runs::default();
+            self.cache = Chunks::default();
             self.set_last(index);
         }
         self.unwritten = self.unwritten.max(index + 1);

@@ -24,8 +24,8 @@ use crate::{
 };
 
 impl Membership {
-    /// The membership of a new group with these founders.
-    pub fn founders(members: impl IntoIterator<Item = Member>) -> Self {
+    /// The membership of a new group with these initial members.
+    pub fn initial(members: impl IntoIterator<Item = Member>) -> Self {
         let mut members: Vec<Member> = members.into_iter().collect();
         members.sort_by_key(|member| member.id);
         Self {
@@ -97,8 +97,8 @@ impl Membership {
                 self.member_mut(*id)?.address.clone_from(address);
             }
             Change::SetPriority(id, priority) => self.member_mut(*id)?.priority = *priority,
-            Change::Bind(id, incarnation) => {
-                self.member_mut(*id)?.incarnation = Some(*incarnation);
+            Change::Bind(id, directory_id) => {
+                self.member_mut(*id)?.directory_id = Some(*directory_id);
             }
             Change::SetTiming(timing) => {
                 timing.check().map_err(|_| ChangeError::Timing(*timing))?;
@@ -291,8 +291,8 @@ impl Leader {
 
     fn bindings(&self, common: &Common) -> Vec<Change> {
         let members = common.log.membership().members.iter();
-        let unbound = members.filter(|member| member.incarnation.is_none());
-        let bind = |id| Some(Change::Bind(id, common.incarnation_of(id)?));
+        let unbound = members.filter(|member| member.directory_id.is_none());
+        let bind = |id| Some(Change::Bind(id, common.directory_id_of(id)?));
         unbound.filter_map(|member| bind(member.id)).collect()
     }
 

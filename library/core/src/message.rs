@@ -19,10 +19,10 @@ pub struct Message {
     pub from: ReplicaId,
     /// The recipient.
     pub to: ReplicaId,
-    /// The sender's data directory.
-    pub from_incarnation: u64,
-    /// The recipient's data directory, if the sender knows it.
-    pub to_incarnation: Option<u64>,
+    /// The id of the sender's data directory.
+    pub from_directory_id: u64,
+    /// The id of the recipient's data directory, if the sender knows it.
+    pub to_directory_id: Option<u64>,
     /// The number of the sender's current start, as in [`Config::boot`](crate::Config::boot).
     pub boot: u64,
     /// The sender's term.
@@ -171,7 +171,7 @@ pub struct AppendEntriesReply {
     /// For how many nanoseconds from now the follower votes for no candidate. Zero without leases (rule 8).
     pub promise: u64,
     /// Whether the follower can lead: it votes, has a state machine, and has room on its disk.
-    pub is_fit: bool,
+    pub is_able_to_lead: bool,
     /// The outcome for the entries.
     pub outcome: AppendOutcome,
 }
@@ -304,14 +304,14 @@ impl Message {
 
 codec_struct! {
     Message after Self::VERSION {
-        cluster, from, to, from_incarnation, to_incarnation, boot, term, body
+        cluster, from, to, from_directory_id, to_directory_id, boot, term, body
     }
     Stamp { number, sent, round }
     RequestVote { number, kind, last }
     RequestVoteReply { number, kind, granted }
     AppendEntries { stamp, prev, committed, compact_to, entries, time, acknowledged }
     Heartbeat { stamp, committed }
-    AppendEntriesReply { stamp, promise, is_fit, outcome }
+    AppendEntriesReply { stamp, promise, is_able_to_lead, outcome }
     InstallSnapshot { number, base, content, offset, data, done }
     InstallSnapshotReply { number, outcome }
     Forward { number, proposal }

@@ -72,9 +72,9 @@ impl Common {
     }
 
     /// Sends a message to the replica with this data directory. The group may know the replica by another one.
-    pub(crate) fn send_to_directory(&mut self, to: ReplicaId, incarnation: u64, body: Body) {
+    pub(crate) fn send_to_directory(&mut self, to: ReplicaId, directory_id: u64, body: Body) {
         let mut message = self.message(self.term, to, body);
-        message.to_incarnation = Some(incarnation);
+        message.to_directory_id = Some(directory_id);
         self.out.messages.push(message);
     }
 
@@ -84,8 +84,8 @@ impl Common {
             cluster: self.config.cluster,
             from: self.config.id,
             to,
-            from_incarnation: self.config.incarnation,
-            to_incarnation: self.incarnation_of(to),
+            from_directory_id: self.config.directory_id,
+            to_directory_id: self.directory_id_of(to),
             boot: self.config.boot,
             term,
             body,

@@ -194,7 +194,7 @@ pub enum RaftEvent {
     SteppedDown(StepDown),
     /// This replica was removed from the group. Its peers no longer answer.
     Removed,
-    /// By the committed membership of this version, another data directory has this replica's id. So its own was emptied or
+    /// By the committed membership of this version, another data directory has this replica's id. So its own was wiped or
     /// replaced. It neither votes nor campaigns until it is added to the group again (rule 13).
     Replaced(u64),
     /// The leader has another entry at this position than the one that is committed here. The replica must stop: it may
@@ -202,7 +202,7 @@ pub enum RaftEvent {
     Diverged(Position),
     /// A peer has heard of a later start of this replica, so this one takes a higher number. Its clock went back, or a second replica
     /// runs on a copy of its data directory.
-    Outnumbered,
+    StaleStart,
     /// This leader has found where this follower's log matches its own, for the first time since the follower started or this replica
     /// leads.
     Matches(ReplicaId),
@@ -239,7 +239,7 @@ pub enum VoteRefusal {
     /// This replica has voted for another candidate in this term.
     Voted(ReplicaId),
     /// This replica may not vote now, because the group may know its id by another data directory (rule 13).
-    NoPart,
+    MayNotVote,
 }
 
 /// Why a leader stepped down.
@@ -254,7 +254,7 @@ pub enum StepDown {
     NoContact,
     /// For an election timeout, a quorum of the others had entries durably that this leader's own disk had not.
     SlowDisk,
-    /// For five election timeouts nothing was committed, and no quorum took new entries. Or the leader isn't fit to lead, and its
+    /// For five election timeouts nothing was committed, and no quorum took new entries. Or the leader isn't able to lead, and its
     /// disk didn't give it what its successor lacks.
     NoProgress,
     /// The leader is no longer a voter, and has tried to transfer leadership.
@@ -267,9 +267,9 @@ pub enum IgnoreReason {
     /// The message is for another cluster, group or replica.
     OtherRecipient,
     /// The sender's data directory is not the one that its member is bound to.
-    SenderIncarnation,
+    SenderDirectoryId,
     /// The message is for a replica with this id, but with another data directory.
-    RecipientIncarnation,
+    RecipientDirectoryId,
     /// The message was sent before the sender's last restart, or by a second replica on a copy of its data directory.
     FormerBoot,
     /// The term is so far above this replica's that elections can hardly have reached it. This replica has raised its own

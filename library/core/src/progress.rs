@@ -35,7 +35,7 @@ pub(crate) struct Progress {
     /// When the follower's log last matched further, or the follower came back.
     pub(crate) progress_at: u64,
     /// Whether the follower could lead, by its newest reply.
-    pub(crate) is_fit: bool,
+    pub(crate) is_able_to_lead: bool,
     /// The newest round of read confirmation that the follower has answered (rule 8).
     pub(crate) read_round: u64,
     /// The follower votes for no other candidate before this time, on the leader's clock (rule 8).
@@ -56,7 +56,7 @@ pub(crate) struct Progress {
 codec_struct! {
     Progress {
         match_index, acknowledged, next_index, state, last_request, last_request_at_change, last_contact, advanced_at, progress_at,
-        is_fit, read_round, lease_until, awaited_commit, sent_committed, compact_to, fetching, in_flight
+        is_able_to_lead, read_round, lease_until, awaited_commit, sent_committed, compact_to, fetching, in_flight
      }
 }
 

@@ -112,10 +112,10 @@ impl Leader {
         number: u64,
         proposal: Proposal,
     ) -> Result<(), Refusal> {
-        if !common.accepting && !self.has_fit_voter(common) {
+        if !common.accepting && !self.has_voter_able_to_lead(common) {
             return Err(Refusal::DiskFull);
         }
-        if self.transfer.is_some() || !common.is_fit() {
+        if self.transfer.is_some() || !common.is_able_to_lead() {
             return Err(Refusal::Transferring);
         }
         if self.uncommitted_bytes >= common.config.uncommitted_bytes_max {

@@ -33,10 +33,10 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// ```
 /// use little_raft_core::*;
 ///
-/// let founders = vec![Member::voter(1, "localhost:7001")];
+/// let initial_members = vec![Member::voter(1, "localhost:7001")];
 /// let identity =
-///     Identity { cluster: 9, replica: ReplicaId(1), incarnation: 5, boot: 1, founders: founders.clone() };
-/// let base = Base { membership: Membership::founders(founders), ..Base::default() };
+///     Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5, boot: 1, initial_members: initial_members.clone() };
+/// let base = Base { membership: Membership::initial(initial_members), ..Base::default() };
 /// let restored = Restored { base, ..Restored::default() };
 /// let mut raft = Raft::new(Config::new(&identity), restored, Now::default()).unwrap();
 ///
@@ -181,7 +181,7 @@ impl Raft {
         } else {
             common.reset_election_timer();
         }
-        common.begin_founding();
+        common.begin_bootstrap();
         common.report_replacement();
         common.report_divergence();
         let state = ServerState::Follower;
@@ -267,7 +267,7 @@ impl Raft {
     fn heartbeat_timeout(&mut self) {
         let common = &mut self.common;
         let ServerState::Leader(leader) = &mut self.state else {
-            common.ask_founders();
+            common.ask_initial_members();
             common.reads.repeat_request();
             return;
         };
@@ -301,11 +301,11 @@ impl Raft {
                 if reason == IgnoreReason::FormerBoot {
                     self.common.tell_later_start(from);
                 }
-                // A founder whose data directory was emptied learns that only by the answer.
+                // An initial member whose data directory was wiped learns that only by the answer.
                 let asks_for_vote = matches!(message.body, Body::RequestVote(_));
-                if reason == IgnoreReason::SenderIncarnation && asks_for_vote {
-                    let incarnation = message.from_incarnation;
-                    self.common.tell_if_replaced(from, incarnation);
+                if reason == IgnoreReason::SenderDirectoryId && asks_for_vote {
+                    let directory_id = message.from_directory_id;
+                    self.common.tell_if_replaced(from, directory_id);
                 }
                 return;
             }
@@ -315,7 +315,7 @@ impl Raft {
         match message.body {
             // These are handled in any term. A candidate's higher term is not always adopted (rule 6).
             Body::RequestVote(request) => {
-                self.common.tell_if_removed(from, message.from_incarnation);
+                self.common.tell_if_removed(from, message.from_directory_id);
                 self.handle_request_vote(from, term, request);
             }
             Body::Removed(version) => self.common.handle_removed(version),
@@ -393,7 +393,7 @@ impl Raft {
     fn follow_leader(&mut self, leader: ReplicaId) {
         self.become_follower(self.common.term, Some(leader));
         // The leader knows this data directory, or none with this id yet.
-        self.common.end_founding();
+        self.common.end_bootstrap();
         self.common.last_contact = self.common.now.monotonic;
         self.common.leaderless_terms = 0;
         self.common.reset_election_timer();

@@ -82,7 +82,7 @@ impl Common {
         // A member may have been removed meanwhile, and added again with another data directory.
         let is_bound = |id: &ReplicaId| {
             let member = base.membership.member(*id);
-            member.is_some_and(|member| member.incarnation.is_some())
+            member.is_some_and(|member| member.directory_id.is_some())
         };
         self.peers.retain(|id, _| is_bound(id));
         self.enter_membership(&base.membership);

@@ -15,11 +15,15 @@ impl Common {
     /// When several terms have passed without a leader, votes take longer than the timeout, and candidates interrupt
     /// each other. The timeout then doubles with each term.
     ///
-    /// A replica that isn't fit waits for one timeout longer, so that the others are elected if they can be.
+    /// A replica that isn't able to lead waits for one timeout longer, so that the others are elected if they can be.
     pub(crate) fn reset_election_timer(&mut self) {
         let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
         let timeout = self.config.timing.election_nanos() << doublings;
-        let least = if self.is_fit() { timeout } else { 2 * timeout };
+        let least = if self.is_able_to_lead() {
+            timeout
+        } else {
+            2 * timeout
+        };
         self.election_at = self.now.monotonic + least + self.random.below(timeout);
     }
 

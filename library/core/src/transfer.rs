@@ -1,7 +1,7 @@
 //! Leadership transfer (thesis, section 3.10).
 //!
 //! The leader stops taking proposals, brings the new leader's log up to date, and then lets it start an election at
-//! once. A leader transfers leadership when it is asked to, to a voter with a higher priority, and when it isn't fit to lead:
+//! once. A leader transfers leadership when it is asked to, to a voter with a higher priority, and when it isn't able to lead:
 //! its disk is full, it doesn't vote, or it is a witness. Such a replica is elected if it alone has the newest log.
 
 use crate::leader::Leader;
@@ -25,14 +25,14 @@ codec_struct! {
 }
 
 impl Leader {
-    /// Starts a transfer to this voter, or to the most up-to-date one that is fit and in contact. Equal voters take turns,
-    /// since one may be unable to lead.
+    /// Starts a transfer to this voter, or to the most up-to-date one that is able to lead and in contact. Equal voters take
+    /// turns, since one may be unable to lead.
     pub(crate) fn transfer_leadership(&mut self, common: &mut Common, to: Option<ReplicaId>) {
         let members = common.log.membership();
         let is_possible = |id: ReplicaId| members.may_lead(id) && to.is_none_or(|to| to == id);
         let rank = |id: ReplicaId, peer: &Progress| {
             let is_next = self.last_transferee > Some(id);
-            let is_ready = peer.is_fit && peer.is_in_contact(common);
+            let is_ready = peer.is_able_to_lead && peer.is_in_contact(common);
             (is_ready, peer.match_index, is_next)
         };
         let voters = self.progress.iter().filter(|(id, _)| is_possible(**id));
@@ -46,26 +46,28 @@ impl Leader {
         }
     }
 
-    /// A leader that isn't fit hands over to a voter that is, and has the whole log. Not all of it need be committed: the voters
-    /// that this takes may be down.
-    pub(crate) fn hand_over_if_unfit(&mut self, common: &mut Common) {
-        if self.transfer.is_some() || common.is_fit() {
+    /// A leader that isn't able to lead hands over to a voter that is, and has the whole log. Not all of it need be committed:
+    /// the voters that this takes may be down.
+    pub(crate) fn hand_over_if_unable_to_lead(&mut self, common: &mut Common) {
+        if self.transfer.is_some() || common.is_able_to_lead() {
             return;
         }
         let (members, last) = (common.log.membership(), common.log.last().index);
         let has_successor = self.progress.iter().any(|(id, peer)| {
-            members.may_lead(*id) && peer.is_fit && peer.has_caught_up(common, last)
+            members.may_lead(*id) && peer.is_able_to_lead && peer.has_caught_up(common, last)
         });
         if has_successor {
             self.transfer_leadership(common, None);
         }
     }
 
-    /// Whether a voter that is fit to lead is in contact.
-    pub(crate) fn has_fit_voter(&self, common: &Common) -> bool {
+    /// Whether a voter that is able to lead is in contact.
+    pub(crate) fn has_voter_able_to_lead(&self, common: &Common) -> bool {
         let members = common.log.membership();
         let mut peers = self.progress.iter();
-        peers.any(|(id, peer)| members.may_lead(*id) && peer.is_fit && peer.is_in_contact(common))
+        peers.any(|(id, peer)| {
+            members.may_lead(*id) && peer.is_able_to_lead && peer.is_in_contact(common)
+        })
     }
 
     /// Sends TimeoutNow once the new leader has the whole log.
@@ -101,8 +103,9 @@ impl Leader {
         let membership = common.log.membership();
         let own = membership.member(common.config.id);
         let own_priority = own.map_or(0, |member| member.priority);
-        let is_ready =
-            |peer: &Progress| peer.is_fit && peer.has_caught_up(common, self.last_at_heartbeat);
+        let is_ready = |peer: &Progress| {
+            peer.is_able_to_lead && peer.has_caught_up(common, self.last_at_heartbeat)
+        };
         let is_better = |member: &&Member| {
             member.priority > own_priority
                 && membership.may_lead(member.id)

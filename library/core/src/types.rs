@@ -161,8 +161,8 @@ pub enum Role {
 pub struct Member {
     /// The member's replica.
     pub id: ReplicaId,
-    /// The data directory that the member is bound to, once it is known (rule 13).
-    pub incarnation: Option<u64>,
+    /// The id of the data directory that the member is bound to, once it is known (rule 13).
+    pub directory_id: Option<u64>,
     /// The address at which peers reach the member, as the cluster writes it (`host:port` for TCP).
     pub address: String,
     /// The current role. `None` if the member only joins with the change under way.
@@ -185,7 +185,7 @@ impl Member {
     pub fn voter(id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         Self {
             id: id.into(),
-            incarnation: None,
+            directory_id: None,
             address: address.into(),
             role: Some(Role::Voter),
             next_role: Some(Role::Voter),
@@ -219,15 +219,15 @@ pub struct Membership {
 /// The identity of a replica. It is stored beside the log and checked before anything else is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster: a hash of its token and founders.
+    /// The cluster: a hash of its token and initial members.
     pub cluster: u64,
     /// The replica.
     pub replica: ReplicaId,
-    /// The data directory: a random number, never zero, drawn when the directory is made.
-    pub incarnation: u64,
+    /// The id of the data directory: a random number, never zero, drawn when the directory is made.
+    pub directory_id: u64,
     /// The number of the current start. A storage counts: 1 at the first, and one more at each. Then
     /// [`number_start`](Self::number_start) gives the final one.
     pub boot: u64,
-    /// The first members of the group.
-    pub founders: Vec<Member>,
+    /// The members that the group began with.
+    pub initial_members: Vec<Member>,
 }

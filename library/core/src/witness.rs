@@ -81,7 +81,7 @@ impl Common {
     pub(crate) fn check_witness(&mut self, membership: &Membership) {
         let own = membership.member(self.config.id);
         if own.is_some_and(|member| {
-            member.witness != self.config.witness && member.may_be(self.config.incarnation)
+            member.witness != self.config.witness && member.may_be(self.config.directory_id)
         }) {
             self.out.events.push(RaftEvent::WitnessMismatch);
         }

@@ -157,7 +157,7 @@ impl Any {
     fn member(&mut self) -> Member {
         Member {
             id: self.id(),
-            incarnation: self.maybe(Self::number),
+            directory_id: self.maybe(Self::number),
             address: self.address(),
             role: self.maybe(Self::role),
             next_role: self.maybe(Self::role),
@@ -210,7 +210,7 @@ impl Any {
             3 => Body::AppendEntriesReply(AppendEntriesReply {
                 stamp: self.stamp(),
                 promise: self.number(),
-                is_fit: self.truth(),
+                is_able_to_lead: self.truth(),
                 outcome: match (self.truth(), self.truth()) {
                     (true, true) => AppendOutcome::Heartbeat,
                     (true, false) => AppendOutcome::Matched(self.number()),
@@ -275,8 +275,8 @@ impl Any {
             cluster: self.number(),
             from: self.id(),
             to: self.id(),
-            from_incarnation: self.number(),
-            to_incarnation: self.maybe(Self::number),
+            from_directory_id: self.number(),
+            to_directory_id: self.maybe(Self::number),
             boot: self.number(),
             term: self.number(),
             body: self.body(),
@@ -314,9 +314,9 @@ fn encoded_values_are_decoded_again() {
         check_round_trip(&Identity {
             cluster: any.number(),
             replica: any.id(),
-            incarnation: any.number(),
+            directory_id: any.number(),
             boot: any.number(),
-            founders: any.some(Any::member),
+            initial_members: any.some(Any::member),
         });
     }
 }
@@ -414,8 +414,8 @@ fn the_bytes_of_a_message_are_these() {
         cluster: 9,
         from: ReplicaId(2),
         to: ReplicaId(3),
-        from_incarnation: 0xf0,
-        to_incarnation: Some(0xf1),
+        from_directory_id: 0xf0,
+        to_directory_id: Some(0xf1),
         boot: 4,
         term: 7,
         body: Body::AppendEntries(AppendEntries {
@@ -438,8 +438,8 @@ fn the_bytes_of_a_message_are_these() {
     };
     let expected = [
         "03".to_owned(),                     // version
-        numbers(&[9, 2, 3, 0xf0]),           // cluster, from, to, from_incarnation
-        "01".to_owned() + &numbers(&[0xf1]), // to_incarnation
+        numbers(&[9, 2, 3, 0xf0]),           // cluster, from, to, from_directory_id
+        "01".to_owned() + &numbers(&[0xf1]), // to_directory_id
         numbers(&[4, 7]),                    // boot, term
         "03".to_owned(),                     // AppendEntries
         numbers(&[0x11, 0x12, 0x13]),        // number, sent, round

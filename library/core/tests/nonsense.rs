@@ -30,11 +30,11 @@ struct One {
 
 impl One {
     fn new() -> Self {
-        let founders: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
-        let identity = identity(1, &founders);
+        let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
+        let identity = identity(1, &initial_members);
         let base = Base {
             position: Position::default(),
-            membership: Membership::founders(founders),
+            membership: Membership::initial(initial_members),
             ..Base::default()
         };
         let restored = Restored {
@@ -42,7 +42,7 @@ impl One {
             ..Restored::default()
         };
         let config = Config {
-            founding_wait: Duration::ZERO,
+            bootstrap_wait: Duration::ZERO,
             ..Config::new(&identity)
         };
         let raft = Raft::new(config, restored, Now::default());
@@ -231,7 +231,7 @@ fn an_acknowledgement_beyond_the_log_does_not_count() {
                 round: 0,
             },
             promise: 0,
-            is_fit: true,
+            is_able_to_lead: true,
             outcome: AppendOutcome::Matched(index),
         };
         one.hear(2, term, Body::AppendEntriesReply(reply));
@@ -269,7 +269,7 @@ fn an_impossible_snapshot_is_not_stored() {
 /// With such a version no further change would be possible, and with such timeouts heartbeats would take centuries.
 #[test]
 fn an_impossible_membership_is_not_appended() {
-    let possible = Membership::founders((1..=3).map(|id| Member::voter(id, "")));
+    let possible = Membership::initial((1..=3).map(|id| Member::voter(id, "")));
     let never = Duration::from_nanos(u64::MAX);
     let timing = Timing {
         heartbeat: never,
@@ -379,7 +379,7 @@ impl Any {
                     round: self.number(1),
                 },
                 promise: self.number(0),
-                is_fit: true,
+                is_able_to_lead: true,
                 outcome: match self.below(5) {
                     0 => AppendOutcome::Heartbeat,
                     1 | 2 => AppendOutcome::Matched(self.number(last)),

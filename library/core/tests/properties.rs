@@ -19,10 +19,10 @@ use little_raft_core::{
 use peer::{identity, message};
 
 fn config(id: u64) -> Config {
-    let founders: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
-    let identity = identity(id, &founders);
+    let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
+    let identity = identity(id, &initial_members);
     Config {
-        founding_wait: Duration::ZERO,
+        bootstrap_wait: Duration::ZERO,
         ..Config::new(&identity)
     }
 }
@@ -57,7 +57,7 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
         },
         base: Base {
             position: Position::default(),
-            membership: Membership::founders(members),
+            membership: Membership::initial(members),
             ..Base::default()
         },
         terms: runs,
@@ -116,8 +116,8 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
         let reply = Message {
             from: message.to,
             to: message.from,
-            from_incarnation: 103,
-            to_incarnation: None,
+            from_directory_id: 103,
+            to_directory_id: None,
             body: Body::RequestVoteReply(RequestVoteReply {
                 number: vote.number,
                 kind: vote.kind,
@@ -427,12 +427,12 @@ fn acknowledged(message: &Message) -> Option<Message> {
     (message.to == ReplicaId(2)).then(|| Message {
         from: message.to,
         to: message.from,
-        from_incarnation: 102,
-        to_incarnation: None,
+        from_directory_id: 102,
+        to_directory_id: None,
         body: Body::AppendEntriesReply(AppendEntriesReply {
             stamp: append.stamp,
             promise: 0,
-            is_fit: true,
+            is_able_to_lead: true,
             outcome: AppendOutcome::Matched(last),
         }),
         ..message.clone()
@@ -451,7 +451,7 @@ fn p11_election_timeouts_differ_by_replica_start_and_round() {
         };
         let members = (1..=3).map(|id| Member::voter(id, ""));
         let mut restored = Restored::default();
-        restored.base.membership = Membership::founders(members);
+        restored.base.membership = Membership::initial(members);
         let mut raft = Raft::new(config, restored, at(0)).expect("a timing that works");
         let mut now = 0;
         for _ in 0..4 {

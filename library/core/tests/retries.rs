@@ -15,8 +15,8 @@ const LAST: u64 = 30;
 /// Returns the leader of a follower with an empty log. The leader's log begins after `base`, and none of its entries
 /// are in memory.
 fn leader(base: u64) -> (Raft, Now) {
-    let founders = vec![Member::voter(1, "a"), Member::voter(2, "b")];
-    let identity = identity(1, &founders);
+    let initial_members = vec![Member::voter(1, "a"), Member::voter(2, "b")];
+    let identity = identity(1, &initial_members);
     let restored = Restored {
         hard_state: HardState {
             term: 1,
@@ -26,7 +26,7 @@ fn leader(base: u64) -> (Raft, Now) {
         },
         base: Base {
             position: Position::new(base, u64::from(base > 0)),
-            membership: Membership::founders(founders),
+            membership: Membership::initial(initial_members),
             ..Base::default()
         },
         terms: vec![Position::new(base + 1, 1)],
@@ -67,7 +67,7 @@ fn answer(raft: &mut Raft, now: Now, asked: Message) {
         Body::AppendEntries(append) => Body::AppendEntriesReply(AppendEntriesReply {
             stamp: append.stamp,
             promise: 0,
-            is_fit: true,
+            is_able_to_lead: true,
             outcome: AppendOutcome::Rejected {
                 prev: append.prev.index,
                 hint: Position::default(),
@@ -100,7 +100,7 @@ fn a_leader_does_not_wait_for_entries_that_its_follower_already_has() {
         let reply = Body::AppendEntriesReply(AppendEntriesReply {
             stamp: Stamp::default(),
             promise: 0,
-            is_fit: true,
+            is_able_to_lead: true,
             outcome: AppendOutcome::Matched(index),
         });
         let reply = message(2, raft.term(), reply);

@@ -22,14 +22,14 @@ fn replica(witness: bool) -> Raft {
         true => Member::witness(id, ""),
         false => Member::voter(id, ""),
     };
-    let founders: Vec<Member> = (1..=3).map(member).collect();
-    let identity = identity(1, &founders);
+    let initial_members: Vec<Member> = (1..=3).map(member).collect();
+    let identity = identity(1, &initial_members);
     let mut config = Config::new(&identity);
     config.witness = witness;
-    config.founding_wait = Duration::ZERO;
+    config.bootstrap_wait = Duration::ZERO;
     let base = Base {
         position: Position::default(),
-        membership: Membership::founders(founders),
+        membership: Membership::initial(initial_members),
         ..Base::default()
     };
     let restored = Restored {

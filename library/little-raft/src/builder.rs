@@ -20,15 +20,15 @@ use crate::cluster::Cluster;
 use crate::engine::{ApplierConfig, EngineConfig, Opening};
 use crate::error::StartError;
 use crate::event::{Event, Listener, Observer};
-use crate::identity::{cluster_id, is_founded_by, random};
+use crate::identity::{cluster_id, is_bootstrapped_by, random};
 #[cfg(feature = "wal")]
 use crate::record::RecordFiles;
 use crate::replica::Replica;
 use crate::runtime::{RecordKeeper, Runtime};
 use crate::skip::Notes;
 use crate::state_machine::StateMachine;
-use crate::storage::{Founding, Storage};
-use crate::testing::Cable;
+use crate::storage::{Bootstrap, Storage};
+use crate::testing::Partition;
 
 impl<M: StateMachine> Replica<M> {
     /// Begins to describe the replica called `id` of a group.
@@ -43,7 +43,7 @@ pub struct Builder<M> {
     id: ReplicaId,
     members: Vec<Member>,
     witnesses: Vec<ReplicaId>,
-    /// The members belong to a group to join, which may have other founders.
+    /// The members belong to a group to join, which may have other initial members.
     joins: bool,
     /// The address of the member that is asked to let this replica in.
     join_at: Option<String>,
@@ -65,7 +65,7 @@ pub struct Builder<M> {
     applier: ApplierConfig,
     storage: Option<Box<dyn Storage>>,
     cluster: Option<Box<dyn Cluster>>,
-    cable: Option<Cable>,
+    partition: Option<Partition>,
     listener: Option<Listener>,
     adjust: Option<Box<dyn FnOnce(&mut Config) + Send>>,
     machine: PhantomData<fn(M)>,
@@ -100,7 +100,7 @@ impl<M: StateMachine> Builder<M> {
             applier: ApplierConfig::default(),
             storage: None,
             cluster: None,
-            cable: None,
+            partition: None,
             listener: None,
             adjust: None,
             machine: PhantomData,
@@ -127,10 +127,10 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
-    /// Joins a running group instead of founding one. `member` is the `host:port` of any member, and
+    /// Joins a running group instead of bootstrapping one. `member` is the `host:port` of any member, and
     /// [`address`](Self::address) that of this replica. For the built-in cluster only.
     ///
-    /// At its first start, the replica asks that member to let it in. It learns first, and votes once it has caught up. If
+    /// At its first start, the replica asks that member to accept it. It learns first, and votes once it has caught up. If
     /// [`change_members`](Replica::change_members) has added this id already, it takes that place. Later starts ask nobody: the
     /// data directory has the group's members.
     ///
@@ -323,7 +323,7 @@ impl<M: StateMachine> Builder<M> {
     /// #   .storage(MemoryStorage::new()).cluster(MemoryCluster::new().link(1))
     ///     .digest_interval(Duration::from_millis(10))
     ///     .start(Counter::default())?; // whose `digest` gives one
-    /// while replica.status().alike == 0 {
+    /// while replica.status().last_matching_digest == 0 {
     ///     replica.propose("+1").wait()?; // goes on while they compare
     /// }
     /// # Ok(())
@@ -354,9 +354,9 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
-    /// Connects the replica to its group by a cable that you can pull: for tests and demonstrations.
-    pub fn cable(mut self, cable: &Cable) -> Self {
-        self.cable = Some(cable.clone());
+    /// Lets this partition cut the replica off from its group: for tests and demonstrations.
+    pub fn partition(mut self, partition: &Partition) -> Self {
+        self.partition = Some(partition.clone());
         self
     }
 
@@ -441,11 +441,11 @@ impl<M: StateMachine> Builder<M> {
             .has_data_dir()
             .then(|| Notes::new(&self.chosen_data_dir()));
         let storage = self.take_storage()?;
-        let founding = self.founding(&*storage)?;
-        let opening = Opening::open(storage, &founding, machine, clock::now())?;
+        let bootstrap = self.bootstrap(&*storage)?;
+        let opening = Opening::open(storage, &bootstrap, machine, clock::now())?;
         let identity = opening.identity().clone();
-        let is_recovered = founding.cluster != identity.cluster;
-        if is_recovered && founding.founders != identity.founders {
+        let is_recovered = bootstrap.cluster != identity.cluster;
+        if is_recovered && bootstrap.initial_members != identity.initial_members {
             let (id, cluster) = (self.id, identity.cluster);
             tracing::warn!(
                 "replica {id} is of cluster {cluster:016x}, which was recovered or restored; the members given are those of \
@@ -454,8 +454,8 @@ impl<M: StateMachine> Builder<M> {
         }
         let has_hosts = self.cluster.is_none();
         let mut cluster = self.take_cluster(&identity, is_recovered)?;
-        if let Some(cable) = self.cable.take() {
-            cluster = cable.to(cluster);
+        if let Some(partition) = self.partition.take() {
+            cluster = partition.wrap(cluster);
         }
         let config = self.config(&identity, cluster.max_message_bytes());
         self.engine.random = crate::identity::random() as u32;
@@ -480,16 +480,16 @@ impl<M: StateMachine> Builder<M> {
         piece_bytes.min(message_bytes_max / 2)
     }
 
-    fn founding(&self, storage: &dyn Storage) -> Result<Founding, StartError> {
-        let (cluster, founders) = match self.joins {
+    fn bootstrap(&self, storage: &dyn Storage) -> Result<Bootstrap, StartError> {
+        let (cluster, initial_members) = match self.joins {
             true => (self.cluster_to_join(storage)?, Vec::new()),
             false => self.cluster_to_found(storage),
         };
-        Ok(Founding {
+        Ok(Bootstrap {
             cluster,
             replica: self.id,
-            incarnation: random(),
-            founders,
+            directory_id: random(),
+            initial_members,
         })
     }
 
@@ -497,8 +497,8 @@ impl<M: StateMachine> Builder<M> {
     fn cluster_to_found(&self, storage: &dyn Storage) -> (u64, Vec<Member>) {
         // If it can't be read, opening the storage says so, and why.
         let recorded = storage.identity().ok().flatten();
-        match recorded.filter(|it| is_founded_by(it, &self.token, &self.members)) {
-            Some(identity) => (identity.cluster, identity.founders),
+        match recorded.filter(|it| is_bootstrapped_by(it, &self.token, &self.members)) {
+            Some(identity) => (identity.cluster, identity.initial_members),
             None => (cluster_id(&self.token, &self.members), self.members.clone()),
         }
     }

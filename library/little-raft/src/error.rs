@@ -326,9 +326,9 @@ pub enum StartError {
         /// The replica.
         id: ReplicaId,
     },
-    /// The group to join has not let this replica in.
+    /// The group to join has not accepted this replica.
     #[error("the replica at {at} does not let this one join: {reason}")]
-    NotLetIn {
+    NotAccepted {
         /// The address that was asked.
         at: String,
         /// The reason that the group gives.
@@ -389,9 +389,9 @@ pub enum StorageError {
     /// The storage has lost or altered what was written to it.
     #[error("{0}")]
     Damaged(Arc<str>),
-    /// The data was founded by other members than those given.
+    /// The data was bootstrapped by other members than those given.
     #[error("{0}")]
-    OtherFounders(Arc<str>),
+    OtherInitialMembers(Arc<str>),
     /// Anything else. Nothing more can be trusted to reach the disk: the replica stops (rule 2).
     #[error("{0}")]
     Fatal(Arc<str>),
@@ -534,7 +534,7 @@ pub enum StopReason {
         "its group has it for a witness and it was started with a state machine, or the other way round: \
          remove it from the group, move its data directory aside, and add it anew as what it is to be"
     )]
-    Misfit,
+    RoleMismatch,
     /// A leader lacks entries that are committed here.
     #[error("{0}")]
     GroupLostEntries(#[from] GroupLostEntries),

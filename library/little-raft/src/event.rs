@@ -34,7 +34,7 @@ pub enum Event {
     /// The log can grow again.
     DiskFree,
     /// Something failed that the replica tries again, or can do without. The text says what, and why.
-    Setback(String),
+    Warning(String),
     /// A batch of writes has passed this stage, and spent this time in it.
     Stage(Stage, Duration),
     /// To write to the log and to flush it has taken this time.
@@ -91,9 +91,9 @@ impl Observer {
         }
     }
 
-    /// Tells of something that failed and is no reason to stop.
-    pub(crate) fn setback(&self, text: String) {
-        self.tell(&Event::Setback(text));
+    /// Warns of something that failed and is no reason to stop.
+    pub(crate) fn warn(&self, text: String) {
+        self.tell(&Event::Warning(text));
     }
 
     fn log(&self, event: &Event) {
@@ -123,11 +123,11 @@ impl Observer {
                 tracing::info!(%id, "{event}");
             }
             Event::Raft(
-                RaftEvent::SteppedDown(_) | RaftEvent::Ignored(..) | RaftEvent::Outnumbered,
+                RaftEvent::SteppedDown(_) | RaftEvent::Ignored(..) | RaftEvent::StaleStart,
             ) => {
                 tracing::warn!(%id, "{event}");
             }
-            Event::DiskFull | Event::Setback(_) => tracing::warn!(%id, "{event}"),
+            Event::DiskFull | Event::Warning(_) => tracing::warn!(%id, "{event}"),
             _ => tracing::info!(%id, "{event}"),
         }
     }

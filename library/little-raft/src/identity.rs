@@ -7,18 +7,22 @@ use std::net::SocketAddr;
 use bytes::BytesMut;
 use little_raft_core::{Codec, Identity, Member};
 
-/// The cluster's identity: a hash of its token and its founders, the same on every replica. Their addresses count by what they
-/// mean, not by how they are spelled.
-pub fn cluster_id(token: &str, founders: &[Member]) -> u64 {
-    hash(token, &as_meant(founders))
+/// The cluster's identity: a hash of its token and its initial members, the same on every replica. Their addresses count by
+/// what they mean, not by how they are spelled.
+pub fn cluster_id(token: &str, initial_members: &[Member]) -> u64 {
+    hash(token, &as_meant(initial_members))
 }
 
-/// Whether these are the founders that `recorded` names, perhaps spelled otherwise. Data from before addresses were compared by
-/// meaning has a hash of their spelling.
-pub(crate) fn is_founded_by(recorded: &Identity, token: &str, founders: &[Member]) -> bool {
-    let known = &recorded.founders;
+/// Whether these are the initial members that `recorded` names, perhaps spelled otherwise. Data from before addresses were
+/// compared by meaning has a hash of their spelling.
+pub(crate) fn is_bootstrapped_by(
+    recorded: &Identity,
+    token: &str,
+    initial_members: &[Member],
+) -> bool {
+    let known = &recorded.initial_members;
     let is_of_token = [cluster_id(token, known), hash(token, known)].contains(&recorded.cluster);
-    is_of_token && as_meant(known) == as_meant(founders)
+    is_of_token && as_meant(known) == as_meant(initial_members)
 }
 
 /// The same members with one spelling for each address.
@@ -51,12 +55,12 @@ pub(crate) fn meaning(address: &str) -> String {
     format!("{host}:{port}")
 }
 
-fn hash(token: &str, founders: &[Member]) -> u64 {
-    let mut founders: Vec<&Member> = founders.iter().collect();
-    founders.sort_by_key(|member| member.id);
+fn hash(token: &str, initial_members: &[Member]) -> u64 {
+    let mut initial_members: Vec<&Member> = initial_members.iter().collect();
+    initial_members.sort_by_key(|member| member.id);
     let mut bytes = BytesMut::new();
     token.to_owned().encode(&mut bytes);
-    for member in founders {
+    for member in initial_members {
         member.id.encode(&mut bytes);
         member.address.encode(&mut bytes);
         if member.witness {
@@ -93,21 +97,29 @@ mod tests {
     }
 
     #[test]
-    fn what_was_founded_with_other_spellings_is_known_again() {
+    fn what_was_bootstrapped_with_other_spellings_is_known_again() {
         let members = |address: &str| [Member::voter(1, "One:1"), Member::voter(2, address)];
         let before = members("localhost:2");
         let recorded = |cluster| Identity {
             cluster,
             replica: 1.into(),
-            incarnation: 1,
+            directory_id: 1,
             boot: 1,
-            founders: before.to_vec(),
+            initial_members: before.to_vec(),
         };
         for cluster in [hash("token", &before), cluster_id("token", &before)] {
             let recorded = recorded(cluster);
-            assert!(is_founded_by(&recorded, "token", &members("127.0.0.1:2")));
-            assert!(!is_founded_by(&recorded, "token", &members("127.0.0.1:3")));
-            assert!(!is_founded_by(&recorded, "another", &before));
+            assert!(is_bootstrapped_by(
+                &recorded,
+                "token",
+                &members("127.0.0.1:2")
+            ));
+            assert!(!is_bootstrapped_by(
+                &recorded,
+                "token",
+                &members("127.0.0.1:3")
+            ));
+            assert!(!is_bootstrapped_by(&recorded, "another", &before));
         }
     }
 }

@@ -37,7 +37,7 @@ pub struct Status {
     pub applied: u64,
     /// The last index at which its state machine had the same [digest](crate::StateMachine::digest) as a majority's; zero
     /// if that was not found out since it started.
-    pub alike: u64,
+    pub last_matching_digest: u64,
     /// The group's members.
     pub members: Arc<[Member]>,
     /// The version of the membership: it rises with every change.
@@ -182,7 +182,7 @@ pub(crate) struct ApplierProgress {
     /// The last applied index.
     pub(crate) applied: Arc<AtomicU64>,
     /// The last index at which a majority had the same digest.
-    pub(crate) alike: Arc<AtomicU64>,
+    pub(crate) last_matching_digest: Arc<AtomicU64>,
 }
 
 /// A user who waits until the status fulfils a condition.
@@ -216,7 +216,7 @@ impl Board {
             durable: raft.durable(),
             committed: raft.committed(),
             applied: 0,
-            alike: 0,
+            last_matching_digest: 0,
             members: membership.members.clone().into(),
             members_version: membership.version,
             timing: raft.config().timing,
@@ -418,7 +418,7 @@ impl Board {
             durable: inner.status.durable.max(applied),
             committed: inner.status.committed.max(applied),
             applied,
-            alike: self.applier.alike.load(Ordering::Acquire),
+            last_matching_digest: self.applier.last_matching_digest.load(Ordering::Acquire),
             out_of_contact: self.since(inner.contact),
             flush: inner.pace.flush(),
             fitting_timing: inner.pace.fitting(),
@@ -438,14 +438,14 @@ mod tests {
         let identity = Identity {
             cluster: 1,
             replica: ReplicaId(1),
-            incarnation: 1,
+            directory_id: 1,
             boot: 1,
-            founders: Vec::new(),
+            initial_members: Vec::new(),
         };
         let raft = Raft::new(Config::new(&identity), Restored::default(), clock::now());
         let applier = ApplierProgress {
             applied: Arc::new(applied.into()),
-            alike: Arc::default(),
+            last_matching_digest: Arc::default(),
         };
         Arc::new(Board::new(&raft.expect("it is sound"), applier, 0))
     }

@@ -23,8 +23,8 @@ pub trait Storage: Send + 'static {
     /// parts that contradict each other.
     ///
     /// # Errors
-    /// When what is there is damaged, in use, or belongs to another cluster or replica than `founding` says.
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError>;
+    /// When what is there is damaged, in use, or belongs to another cluster or replica than `bootstrap` says.
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError>;
 
     /// The identity of the replica that it belongs to, if it was opened before. May be called before [`open`](Self::open).
     /// Only a replica that joins a group needs it: at its first start it asks the group's members instead.
@@ -60,15 +60,15 @@ pub trait Storage: Send + 'static {
 
 /// The identity for which a storage is opened. A new storage records it; an old one compares it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Founding {
+pub struct Bootstrap {
     /// The cluster: see [`cluster_id`](crate::cluster::cluster_id).
     pub cluster: u64,
     /// The replica.
     pub replica: ReplicaId,
-    /// The identity of a new data directory; an old one keeps its own.
-    pub incarnation: u64,
+    /// The id of a new data directory; an old one keeps its own.
+    pub directory_id: u64,
     /// The members the group begins with.
-    pub founders: Vec<Member>,
+    pub initial_members: Vec<Member>,
 }
 
 /// The contents of a storage when it is opened.

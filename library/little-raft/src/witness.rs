@@ -18,7 +18,7 @@ use crate::status::{Status, StatusWatch, WatchEnded};
 /// full replicas is dead, and the third costs next to nothing. It keeps entries only until enough full replicas have them
 /// durably, and takes no snapshots. It leads only to pass on entries that nobody else has.
 ///
-/// The group must know: founders name their witnesses by [`Builder::witnesses`], later ones are added by
+/// The group must know: initial members name their witnesses by [`Builder::witnesses`], later ones are added by
 /// [`MemberChange::add_witness`]. A member stays what it was when it joined: to make a witness of a full replica, or the other
 /// way round, remove it and add another.
 ///

@@ -21,9 +21,11 @@ type Row<'a> = (&'a str, &'a dyn Fn() -> String, &'a str);
 fn mistakes_are_explained_and_change_nothing() {
     let _bound = Bound::new();
     let (dir, other) = (Dir::new("mistakes"), Dir::new("more-mistakes"));
-    let mut founders = members(4);
-    let (_, fourth) = founders.pop().expect("one more than founders");
-    let (first, third) = (&founders[0].1, &founders[2].1);
+    let mut initial_members = members(4);
+    let (_, fourth) = initial_members
+        .pop()
+        .expect("one more than the initial members");
+    let (first, third) = (&initial_members[0].1, &initial_members[2].1);
     let builder = |id: u64, dir: &Dir| {
         let builder = Replica::<Journal>::builder(id).data_dir(dir.0.join(id.to_string()));
         builder.timing(timing())
@@ -35,12 +37,12 @@ fn mistakes_are_explained_and_change_nothing() {
     let join = |id: u64, at: &str| builder(id, &other).join(at).address(&fourth);
 
     let group = [1, 2, 3].map(|id| {
-        let founder = builder(id, &dir).members(founders.clone());
-        founder.start(Journal::default()).expect("it starts")
+        let initial_member = builder(id, &dir).members(initial_members.clone());
+        initial_member.start(Journal::default()).expect("it starts")
     });
     until("all are bound to their directories", || {
         let members = group[0].members();
-        let mut bound = members.iter().map(|it| it.incarnation.is_some());
+        let mut bound = members.iter().map(|it| it.directory_id.is_some());
         bound.all(|it| it).then_some(())
     });
     let version = group[0].status().members_version;
@@ -98,13 +100,19 @@ fn mistakes_are_explained_and_change_nothing() {
         ),
         (
             "starts a second replica on a directory",
-            &|| error(builder(1, &dir).members(founders.clone()).listen(&fourth)),
+            &|| {
+                error(
+                    builder(1, &dir)
+                        .members(initial_members.clone())
+                        .listen(&fourth),
+                )
+            },
             "in use",
         ),
         (
             "has other members than before",
             &with_other_members,
-            "give the founders again",
+            "give the initial members again",
         ),
         (
             "removes who is no member",
@@ -174,7 +182,7 @@ fn greet_as_version(version: u16, address: &str) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// Starts a replica again with another list of founders.
+/// Starts a replica again with another list of initial members.
 fn with_other_members() -> String {
     let (dir, members) = (Dir::new("other-members"), members(2));
     let start = |members: &[(u64, String)]| {

@@ -43,7 +43,10 @@ fn settled(group: &Group) -> u64 {
         let statuses: Vec<_> = group.running().map(Replica::status).collect();
         let version = statuses[0].members_version;
         let is_settled = statuses.iter().all(|it| {
-            let is_bound = it.members.iter().all(|member| member.incarnation.is_some());
+            let is_bound = it
+                .members
+                .iter()
+                .all(|member| member.directory_id.is_some());
             is_bound && it.members_version == version && it.committed == it.last
         });
         is_settled.then_some(version)
@@ -275,7 +278,7 @@ fn what_is_no_change_no_id_or_no_address_changes_nothing() {
     let replica = replica.expect("it starts");
     let version = until("its data directory is bound", || {
         let status = replica.status();
-        let is_bound = status.members[0].incarnation.is_some();
+        let is_bound = status.members[0].directory_id.is_some();
         is_bound.then_some(status.members_version)
     });
     let bad_address = |address: &str| {

@@ -67,7 +67,7 @@ fn a_panicking_command_stops_the_replica_and_ends_every_wait() {
     assert_eq!(before, Ok(1));
     let status = until("the data directory is bound", || {
         let status = group.at(1).status();
-        let is_bound = status.members[0].incarnation.is_some();
+        let is_bound = status.members[0].directory_id.is_some();
         (is_bound && status.applied == status.last).then_some(status)
     });
     let pending = group.at(1).propose("panic");
@@ -522,7 +522,7 @@ fn a_panic_while_sending_stops_the_replica_and_reaches_no_caller() {
     // replica must answer.
     let mut asked = messages.recv_timeout(common::BOUND).expect("it campaigns");
     (asked.from, asked.to) = (ReplicaId(2), ReplicaId(1));
-    (asked.from_incarnation, asked.to_incarnation) = (2, None);
+    (asked.from_directory_id, asked.to_directory_id) = (2, None);
     armed.store(true, Ordering::SeqCst);
     let inbox = inbox
         .lock()
@@ -619,7 +619,7 @@ fn a_stuck_machine_blocks_neither_status_nor_other_replicas() {
     // The leader's own entries come first. They are not applied by the state machine.
     until("the data directories are bound", || {
         let status = group.at(follower).status();
-        let bound = status.members.iter().all(|it| it.incarnation.is_some());
+        let bound = status.members.iter().all(|it| it.directory_id.is_some());
         (bound && status.applied == group.at(leader).status().last).then_some(())
     });
     stuck.store(true, Ordering::SeqCst);

@@ -13,7 +13,7 @@ use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::MemoryStorage;
 use little_raft::error::{StopReason, StorageError};
 use little_raft::status::State;
-use little_raft::storage::{Founding, LogReader, Opened, SnapshotFiles, Space, Write};
+use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
 use little_raft::{Bytes, Entry, Replica, StateMachine, Storage};
 
 /// A state machine that adds up the lengths of commands, in memory that a test can damage.
@@ -101,11 +101,11 @@ impl Group {
     /// Waits for the next comparison of this replica's state. Returns the index up to which the states are equal.
     fn compare(&self, at: usize) -> u64 {
         let replica = &self.replicas[at];
-        let before = replica.status().alike;
+        let before = replica.status().last_matching_digest;
         self.write_nothing(at);
         until("the states are compared", || {
-            let alike = replica.status().alike;
-            (alike > before).then_some(alike)
+            let matching = replica.status().last_matching_digest;
+            (matching > before).then_some(matching)
         })
     }
 }
@@ -167,7 +167,7 @@ fn p58_a_new_leader_compares_at_once() {
 /// With two replicas there is no majority to decide which one is right. Both continue, but neither reports equal
 /// states.
 #[test]
-fn p58_two_that_differ_are_not_alike() {
+fn p58_two_that_differ_have_no_matching_digest() {
     let group = Group::new(2);
     let leader = group.leader();
     (0..2).for_each(|at| _ = group.compare(at));
@@ -183,9 +183,9 @@ fn p58_two_that_differ_are_not_alike() {
     };
     // One comparison may have been in progress already.
     compare_some();
-    let alike = replica.status().alike;
+    let matching = replica.status().last_matching_digest;
     compare_some();
-    assert_eq!(replica.status().alike, alike);
+    assert_eq!(replica.status().last_matching_digest, matching);
     assert_eq!(replica.status().stopped, None);
 }
 
@@ -196,8 +196,8 @@ struct Counted {
 }
 
 impl Storage for Counted {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.storage, founding)
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.storage, bootstrap)
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
@@ -236,6 +236,9 @@ fn an_idle_group_writes_nothing() {
         (since.elapsed() > 20 * INTERVAL).then_some(())
     });
     for replica in &group.replicas {
-        assert!(replica.status().alike > 0, "the last state was compared");
+        assert!(
+            replica.status().last_matching_digest > 0,
+            "the last state was compared"
+        );
     }
 }

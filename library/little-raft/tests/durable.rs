@@ -183,10 +183,10 @@ fn a_snapshot_of_another_group_is_refused_and_nothing_is_lost() {
     }
     stop([replica]);
 
-    let stranger = snapshots(&dirs[1].0).pop().expect("there were enough");
-    let name = stranger.file_name().expect("it is a file");
+    let foreign = snapshots(&dirs[1].0).pop().expect("there were enough");
+    let name = foreign.file_name().expect("it is a file");
     let misplaced = dirs[0].0.join("1/snapshots").join(name);
-    std::fs::copy(&stranger, &misplaced).expect("it is there");
+    std::fs::copy(&foreign, &misplaced).expect("it is there");
     let refused = start(&dirs[0], &ours).map(drop).expect_err("it is refused");
     let looked_at = inspect_group(dirs[0].0.join("1")).expect_err("so is this");
     for said in [refused.to_string(), looked_at.to_string()] {
@@ -207,7 +207,7 @@ fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
     let replica = start(1, &members, &dir.0);
     // The binding is an entry of its own, which would otherwise come between the commands.
     until("its directory is bound", || {
-        replica.members()[0].incarnation.map(drop)
+        replica.members()[0].directory_id.map(drop)
     });
     assert_eq!(outcome(replica.propose("one")), Ok(1));
     assert_eq!(outcome(replica.propose("two")), Ok(2));

@@ -9,7 +9,7 @@ use common::{Bound, Dir, outcome, stop, timing, until};
 use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::{MemoryStorage, WalStorage};
 use little_raft::status::State;
-use little_raft::storage::Founding;
+use little_raft::storage::Bootstrap;
 use little_raft::{Replica, ReplicaId, Storage};
 
 #[test]
@@ -71,13 +71,13 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
 }
 
 fn snapshots_in(storage: &MemoryStorage, cluster: u64) -> usize {
-    let founding = Founding {
+    let bootstrap = Bootstrap {
         cluster,
         replica: ReplicaId(3),
-        incarnation: 1,
-        founders: Vec::new(),
+        directory_id: 1,
+        initial_members: Vec::new(),
     };
-    let opened = Storage::open(&mut storage.clone(), &founding);
+    let opened = Storage::open(&mut storage.clone(), &bootstrap);
     opened.expect("it is whole").snapshots.len()
 }
 
@@ -106,13 +106,13 @@ fn a_durable_machine_starts_again_after_its_log_was_cut() {
     assert_eq!(outcome(replica.propose("+1")), Ok(51));
     stop([replica]);
 
-    let founding = Founding {
+    let bootstrap = Bootstrap {
         cluster,
         replica: ReplicaId(1),
-        incarnation: 1,
-        founders: Vec::new(),
+        directory_id: 1,
+        initial_members: Vec::new(),
     };
-    let log = Storage::open(&mut WalStorage::new(&dir.0), &founding).expect("it is whole");
+    let log = Storage::open(&mut WalStorage::new(&dir.0), &bootstrap).expect("it is whole");
     assert!(log.restored.base.position.index > 1, "it was not cut");
     assert!(log.snapshots.is_empty());
 }

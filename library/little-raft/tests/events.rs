@@ -15,7 +15,7 @@ use little_raft::event::{Campaign, RaftEvent, StepDown, VoteRefusal};
 use little_raft::event::{Event, Stage};
 use little_raft::record;
 use little_raft::status::State;
-use little_raft::storage::{Founding, LogReader, Opened, SnapshotFiles, Space, Write};
+use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
 use little_raft::{MemberChange, Replica, Storage};
 
 /// All that was told, with the replica that told it.
@@ -231,8 +231,8 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
 struct Narrow(MemoryStorage, Arc<AtomicBool>);
 
 impl Storage for Narrow {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.0, founding)
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.0, bootstrap)
     }
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
         match self.1.load(Ordering::SeqCst) {

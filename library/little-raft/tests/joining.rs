@@ -14,9 +14,9 @@ fn builder(id: u64, dir: &Dir) -> Builder<Journal> {
     builder.timing(timing())
 }
 
-fn found(id: u64, founders: &Members, dir: &Dir) -> Replica<Journal> {
-    let founder = builder(id, dir).members(founders.clone());
-    founder.start(Journal::default()).expect("it starts")
+fn bootstrap(id: u64, initial_members: &Members, dir: &Dir) -> Replica<Journal> {
+    let initial_member = builder(id, dir).members(initial_members.clone());
+    initial_member.start(Journal::default()).expect("it starts")
 }
 
 fn join(id: u64, address: &str, at: &str, dir: &Dir) -> Result<Replica<Journal>, StartError> {
@@ -42,12 +42,16 @@ fn until_recorded(by: &Replica<Journal>, moved: &[(u64, &str)]) {
 fn a_replica_joins_by_the_address_of_any_member() {
     let _bound = Bound::new();
     let dir = Dir::new("joins");
-    let mut founders = members(4);
-    let (_, fourth) = founders.pop().expect("one more than founders");
-    let group = [1, 2, 3].map(|id| found(id, &founders, &dir));
+    let mut initial_members = members(4);
+    let (_, fourth) = initial_members
+        .pop()
+        .expect("one more than the initial members");
+    let group = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
     outcome(group[0].propose("x")).expect("a majority is up");
     let leader = until("a leader", || group[0].status().leader);
-    let follower = founders.iter().find(|(id, _)| ReplicaId(*id) != leader);
+    let follower = initial_members
+        .iter()
+        .find(|(id, _)| ReplicaId(*id) != leader);
     let (_, asked) = follower.expect("two follow");
     let newcomer = join(4, &fourth, asked, &dir).expect("it joins");
     until("it votes", || {
@@ -67,34 +71,38 @@ fn a_replica_joins_by_the_address_of_any_member() {
 fn a_member_that_was_added_first_takes_its_place() {
     let _bound = Bound::new();
     let dir = Dir::new("added-first");
-    let mut founders = members(2);
-    let (_, second) = founders.pop().expect("one more than founders");
-    let first = found(1, &founders, &dir);
+    let mut initial_members = members(2);
+    let (_, second) = initial_members
+        .pop()
+        .expect("one more than the initial members");
+    let first = bootstrap(1, &initial_members, &dir);
     let added = MemberChange::new().add_learner(2, &second).once_committed();
     outcome(first.change_members(added)).expect("it is added");
     let version = first.status().members_version;
-    let newcomer = join(2, &second, &founders[0].1, &dir).expect("it joins");
+    let newcomer = join(2, &second, &initial_members[0].1, &dir).expect("it joins");
     until("it has its place", || {
         let status = newcomer.status();
         let own = status.members.iter().find(|it| it.id == newcomer.id());
-        own.filter(|own| own.incarnation.is_some()).map(drop)
+        own.filter(|own| own.directory_id.is_some()).map(drop)
     });
     // Only its data directory was bound.
     assert_eq!(first.status().members_version, version + 1);
 }
 
-/// The moved replicas still get the original list of founders, since that list identifies the group.
+/// The moved replicas still get the original list of initial members, since that list identifies the group.
 #[test]
 fn a_majority_comes_back_at_other_addresses() {
     let _bound = Bound::new();
     let dir = Dir::new("majority-moved");
-    let mut founders = members(5);
-    let new = founders.split_off(3);
-    let [first, second, third] = [1, 2, 3].map(|id| found(id, &founders, &dir));
+    let mut initial_members = members(5);
+    let new = initial_members.split_off(3);
+    let [first, second, third] = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
     outcome(first.propose("x")).expect("a majority is up");
     stop([second, third]);
     let [second, third] = [(2, &new[0].1), (3, &new[1].1)].map(|(id, address)| {
-        let moved = builder(id, &dir).members(founders.clone()).address(address);
+        let moved = builder(id, &dir)
+            .members(initial_members.clone())
+            .address(address);
         moved.start(Journal::default()).expect("it starts")
     });
     until("they find each other", || outcome(second.propose("y")).ok());
@@ -108,12 +116,12 @@ fn a_majority_comes_back_at_other_addresses() {
 fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
     let _bound = Bound::new();
     let dir = Dir::new("moved-away");
-    let mut founders = members(5);
-    let new = founders.split_off(3);
-    let [first, second, third] = [1, 2, 3].map(|id| found(id, &founders, &dir));
+    let mut initial_members = members(5);
+    let new = initial_members.split_off(3);
+    let [first, second, third] = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
     outcome(first.propose("x")).expect("a majority is up");
     stop([third]);
-    let fourth = join(4, &new[0].1, &founders[0].1, &dir).expect("it joins");
+    let fourth = join(4, &new[0].1, &initial_members[0].1, &dir).expect("it joins");
     until("the new one leads", || {
         for replica in [&first, &second] {
             let _only_the_leader_can = outcome(replica.transfer_leadership(Some(fourth.id())));
@@ -121,7 +129,7 @@ fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
         (fourth.status().leader == Some(fourth.id())).then_some(())
     });
     let moved = builder(3, &dir)
-        .members(founders.clone())
+        .members(initial_members.clone())
         .address(&new[1].1);
     let third = moved.start(Journal::default()).expect("it starts");
     until("it is found", || outcome(third.propose("y")).ok());
@@ -132,13 +140,15 @@ fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
 fn two_swap_their_addresses() {
     let _bound = Bound::new();
     let dir = Dir::new("swapped");
-    let founders = members(2);
-    let group = [1, 2].map(|id| found(id, &founders, &dir));
+    let initial_members = members(2);
+    let group = [1, 2].map(|id| bootstrap(id, &initial_members, &dir));
     outcome(group[0].propose("x")).expect("both are up");
     stop(group);
-    let swapped = [(1, &founders[1].1), (2, &founders[0].1)];
+    let swapped = [(1, &initial_members[1].1), (2, &initial_members[0].1)];
     let [first, second] = swapped.map(|(id, address)| {
-        let moved = builder(id, &dir).members(founders.clone()).address(address);
+        let moved = builder(id, &dir)
+            .members(initial_members.clone())
+            .address(address);
         moved.start(Journal::default()).expect("it starts")
     });
     until("they find each other", || outcome(first.propose("y")).ok());

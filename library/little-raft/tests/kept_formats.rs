@@ -86,7 +86,10 @@ fn a_kept_data_directory_is_read() {
     let timing = status.group_timing.expect("it was set");
     assert_eq!(timing.heartbeat, Duration::from_millis(30));
     assert_eq!(timing.election, Duration::from_millis(300));
-    assert_ne!(status.alike, 0, "the kept digests are those of this state");
+    assert_ne!(
+        status.last_matching_digest, 0,
+        "the kept digests are those of this state"
+    );
 
     // The snapshot contains the session and its first response. The second response is in the log.
     for (number, count) in [(1, 11), (2, 51)] {

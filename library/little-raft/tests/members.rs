@@ -15,7 +15,7 @@ use little_raft::members::Role;
 use little_raft::status::State;
 use little_raft::{MemberChange, Replica, ReplicaId};
 
-fn found(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
+fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = Replica::builder(id).members(members.to_vec());
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
     builder.start(Journal::default()).expect("it starts")
@@ -44,7 +44,8 @@ fn leader(group: &[&Replica<Journal>]) -> ReplicaId {
     })
 }
 
-/// Five founders are replaced by five new replicas, one by one, under load. In the end no member knows a founder.
+/// Five initial members are replaced by five new replicas, one by one, under load. In the end no member knows an
+/// initial member.
 #[test]
 fn a_group_is_rolled_to_new_replicas_under_load() {
     const COUNT: usize = 5;
@@ -53,7 +54,7 @@ fn a_group_is_rolled_to_new_replicas_under_load() {
     let mut members = everybody[..COUNT].to_vec();
     let mut group: Vec<Replica<Journal>> = members
         .iter()
-        .map(|(id, _)| found(*id, &members, &dir.0))
+        .map(|(id, _)| bootstrap(*id, &members, &dir.0))
         .collect();
     leader(&group.iter().collect::<Vec<_>>());
 
@@ -98,7 +99,7 @@ fn a_group_is_rolled_to_new_replicas_under_load() {
         there.dedup();
         assert_eq!(there.len(), count, "applied twice");
     }
-    // The replicas have stored their identity and their cluster, so they restart without a founder.
+    // The replicas have stored their identity and their cluster, so they restart without an initial member.
     common::stop(group);
     let group: Vec<_> = ids.iter().map(|id| join(*id, &members, &dir.0)).collect();
     assert_eq!(voters(&group[0]), ids);
@@ -154,7 +155,7 @@ fn what_cant_be_changed_is_refused_with_the_reason() {
     outcome(group.at(leader).propose("x")).expect("it leads");
     let version = until("the data directories are bound", || {
         let status = group.at(follower).status();
-        let bound = status.members.iter().all(|it| it.incarnation.is_some());
+        let bound = status.members.iter().all(|it| it.directory_id.is_some());
         bound.then_some(status.members_version)
     });
     let soon = || MemberChange::new().within(Duration::from_secs(5));
@@ -216,20 +217,24 @@ fn leadership_returns_to_the_preferred_and_timing_is_one_for_all() {
     }
 }
 
-/// The moved replica still gets the original list of founders, since that list identifies the group.
+/// The moved replica still gets the original list of initial members, since that list identifies the group.
 #[test]
-fn a_founder_moves_to_another_address() {
+fn an_initial_member_moves_to_another_address() {
     let dir = Dir::new("moved");
-    let mut founders = members(4);
-    let (_, there) = founders.pop().expect("one more than founders");
-    let found = |id: &u64| found(*id, &founders, &dir.0);
-    let [first, second, third] = [1, 2, 3].map(|id| found(&id));
+    let mut initial_members = members(4);
+    let (_, there) = initial_members
+        .pop()
+        .expect("one more than the initial members");
+    let bootstrap = |id: &u64| bootstrap(*id, &initial_members, &dir.0);
+    let [first, second, third] = [1, 2, 3].map(|id| bootstrap(&id));
     leader(&[&first, &second, &third]);
     stop([third]);
     let change = MemberChange::new().set_address(3, &there);
     outcome(first.change_members(change)).expect("two are a majority");
     outcome(second.propose("x")).expect("it goes on");
-    let third = Replica::builder(3).members(founders.clone()).listen(&there);
+    let third = Replica::builder(3)
+        .members(initial_members.clone())
+        .listen(&there);
     let third = third.data_dir(dir.0.join("3")).timing(timing());
     let third = third.start(Journal::default()).expect("it starts");
     assert_eq!(commands(&third), ["x"]);

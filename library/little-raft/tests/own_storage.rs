@@ -10,7 +10,7 @@ use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::MemoryStorage;
 use little_raft::error::{StartError, StorageError};
 use little_raft::storage::Restored;
-use little_raft::storage::{Founding, LogReader, Opened, SnapshotFiles, Space, Write};
+use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
 use little_raft::{Position, Replica, Storage};
 
 /// A storage that restores its state as `change` alters it.
@@ -20,8 +20,8 @@ struct Changed {
 }
 
 impl Storage for Changed {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
-        let mut opened = Storage::open(&mut self.storage, founding)?;
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+        let mut opened = Storage::open(&mut self.storage, bootstrap)?;
         (self.change)(&mut opened);
         Ok(opened)
     }
@@ -50,7 +50,7 @@ fn start(storage: &MemoryStorage, change: fn(&mut Opened)) -> Result<Replica<Jou
 }
 
 #[test]
-fn a_new_storage_restores_nothing_and_its_founders_elect_a_leader() {
+fn a_new_storage_restores_nothing_and_its_initial_members_elect_a_leader() {
     let _bound = Bound::new();
     let first = |opened: &mut Opened| opened.restored = Restored::default();
     let replica = start(&MemoryStorage::new(), first).expect("it starts");
@@ -68,7 +68,7 @@ fn a_storage_that_contradicts_itself_is_refused_and_the_part_is_named() {
     stop([replica]);
     let cases: [(&str, fn(&mut Opened)); 11] = [
         ("identity.replica", |it| it.identity.replica = 2.into()),
-        ("identity.incarnation", |it| it.identity.incarnation = 0),
+        ("identity.directory_id", |it| it.identity.directory_id = 0),
         ("identity.boot", |it| it.identity.boot = 0),
         ("restored.base.membership", |it| {
             it.restored.base.position = Position::new(2, 1);
@@ -106,8 +106,8 @@ fn a_storage_that_contradicts_itself_is_refused_and_the_part_is_named() {
 struct Counted(MemoryStorage, Arc<dyn SnapshotFiles>);
 
 impl Storage for Counted {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.0, founding)
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.0, bootstrap)
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {

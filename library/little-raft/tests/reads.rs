@@ -30,7 +30,7 @@ fn p39_a_read_waits_until_its_own_replica_has_applied() {
     group.start_with(slow, machine, |builder| builder);
     let has_all = || {
         let (status, leaders) = (group.at(slow).status(), group.at(leader).status());
-        let bound = status.members.iter().all(|it| it.incarnation.is_some());
+        let bound = status.members.iter().all(|it| it.directory_id.is_some());
         (bound && status.applied == leaders.last).then_some(())
     };
     until("the leader's own entries are applied", has_all);

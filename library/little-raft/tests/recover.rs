@@ -17,7 +17,7 @@ use little_raft::error::RecoverError;
 use little_raft::members::Role;
 use little_raft::recovery::{Recovery, inspect_group, recover_group};
 use little_raft::status::State;
-use little_raft::storage::{Base, Founding, Opened};
+use little_raft::storage::{Base, Bootstrap, Opened};
 use little_raft::{Bytes, MemberChange, Position, Replica, ReplicaId, StateMachine, Storage};
 use little_raft_net::{Handler, Hello, Options, Refusal, Tcp};
 
@@ -27,14 +27,14 @@ fn dir(of: &Dir, id: u64) -> PathBuf {
     of.0.join(id.to_string())
 }
 
-fn found<M: StateMachine>(id: u64, members: &Members, at: &Dir, machine: M) -> Replica<M> {
+fn bootstrap<M: StateMachine>(id: u64, members: &Members, at: &Dir, machine: M) -> Replica<M> {
     let builder = Replica::builder(id).members(members.to_vec());
     let builder = builder.data_dir(dir(at, id)).snapshot_entries(20);
     builder.timing(timing()).start(machine).expect("it starts")
 }
 
 fn journal(id: u64, members: &Members, at: &Dir) -> Replica<Journal> {
-    found(id, members, at, Journal::default())
+    bootstrap(id, members, at, Journal::default())
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
@@ -63,7 +63,7 @@ struct Refusals(Mutex<Vec<String>>);
 
 impl Handler for Refusals {
     fn deliver(&self, message: Message) {
-        panic!("a stranger is sent nothing, not {message:?}");
+        panic!("an unknown peer is sent nothing, not {message:?}");
     }
     fn unreachable(&self, _: ReplicaId) {}
     fn refused(&self, refusal: Refusal) {
@@ -77,7 +77,7 @@ fn told_to_old_member(cluster: u64, survivor: &str) -> String {
     let hello = Hello {
         cluster,
         replica: ReplicaId(2),
-        incarnation: 77,
+        directory_id: 77,
         boot: 9,
     };
     let refusals = Arc::new(Refusals::default());
@@ -95,7 +95,7 @@ fn told_to_old_member(cluster: u64, survivor: &str) -> String {
 /// Two of three replicas are lost and the third continues alone. The lost replicas return without effect, and a new one
 /// joins.
 #[test]
-fn p59_the_survivor_goes_on_alone_and_old_members_are_strangers() {
+fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     let _bound = Bound::new();
     let at = Dir::new("recover");
     let everybody = members(4);
@@ -158,7 +158,7 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_strangers() {
     assert_eq!(first.stopped(), None);
     stop(back);
 
-    // A new member joins as in any group, and so does an old one whose directory was emptied.
+    // A new member joins as in any group, and so does an old one whose directory was wiped.
     let mut known = vec![old[0].clone(), everybody[3].clone()];
     let mut joined = Vec::new();
     for id in [4, 2] {
@@ -222,14 +222,14 @@ fn what_was_not_committed_yet_counts() {
 
 fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
     let cluster = inspect_group(dir(at, id)).expect("it is looked at").cluster;
-    let founding = Founding {
+    let bootstrap = Bootstrap {
         cluster,
         replica: ReplicaId(id),
-        incarnation: 1,
-        founders: Vec::new(),
+        directory_id: 1,
+        initial_members: Vec::new(),
     };
     let mut storage = WalStorage::new(dir(at, id));
-    let opened = storage.open(&founding).expect("it is opened");
+    let opened = storage.open(&bootstrap).expect("it is opened");
     (storage, opened)
 }
 
@@ -301,7 +301,7 @@ fn a_durable_machine_goes_on_where_it_was_and_hears_of_its_new_group() {
     let disks = [(); 3].map(|()| Disk::default());
     let start = |id: u64| {
         let machine = Counter::open(&disks[id as usize - 1]);
-        found(id, &everybody, &at, machine)
+        bootstrap(id, &everybody, &at, machine)
     };
     let group: Vec<_> = (1..=3).map(start).collect();
     for total in 1..=70 {

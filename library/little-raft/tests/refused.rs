@@ -47,12 +47,12 @@ fn who_is_refused_says_by_whom_and_why() {
         let members = first.members();
         members
             .iter()
-            .all(|it| it.incarnation.is_some())
+            .all(|it| it.directory_id.is_some())
             .then_some(())
     });
     assert_eq!(third.status().refused, None);
 
-    // It should join, and founds a group of four.
+    // It should join, and bootstraps a group of four.
     stop([start_refused(
         4,
         &everybody,

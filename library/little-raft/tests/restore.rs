@@ -124,8 +124,8 @@ fn what_is_there_already_is_not_restored_over() {
     let again = restore_group(dir(&at, 1), &restoration(1, &everybody, "backup"));
     let error = again.expect_err("it is there");
     assert!(matches!(error, RecoverError::Exists { .. }), "{error}");
-    let stranger = restore_group(dir(&at, 9), &restoration(9, &everybody, "backup"));
-    let error = stranger.expect_err("it is no member");
+    let unknown = restore_group(dir(&at, 9), &restoration(9, &everybody, "backup"));
+    let error = unknown.expect_err("it is no member");
     assert!(matches!(error, RecoverError::NotAMember { .. }), "{error}");
     assert!(!dir(&at, 9).exists());
 }

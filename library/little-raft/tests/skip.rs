@@ -190,7 +190,7 @@ fn one_replica_skips_nothing_that_the_majority_has_applied() {
     group.skip(3, entry);
     let (tell, told) = mpsc::channel();
     let three = group.builder(3).observer(move |event| {
-        if let Event::Setback(text) = event {
+        if let Event::Warning(text) = event {
             drop(tell.send(text.clone()));
         }
     });

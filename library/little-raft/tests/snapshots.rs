@@ -13,7 +13,7 @@ use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::MemoryStorage;
 use little_raft::error::StorageError;
 use little_raft::status::State;
-use little_raft::storage::{Founding, LogReader, Opened, SnapshotFiles, Space, Write as LogWrite};
+use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write as LogWrite};
 use little_raft::{Builder, Entry, Replica, Snapshot, StateMachine, Storage};
 
 /// A state machine that counts commands. Its snapshots are written only when the test allows it.
@@ -145,8 +145,8 @@ struct Hanging {
 }
 
 impl Storage for Hanging {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.memory, founding)
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.memory, bootstrap)
     }
     fn append(&mut self, writes: &[LogWrite]) -> Result<Space, StorageError> {
         until("it takes something", || {

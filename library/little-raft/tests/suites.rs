@@ -14,7 +14,7 @@ use common::{Dir, Journal};
 use little_raft::builtin::{MemoryCluster, MemoryLink, MemoryStorage, TcpCluster, WalStorage};
 use little_raft::cluster::{Inbox, Message};
 use little_raft::error::StorageError;
-use little_raft::storage::{Founding, Identity, LogReader, Opened, SnapshotFiles, Space, Write};
+use little_raft::storage::{Bootstrap, Identity, LogReader, Opened, SnapshotFiles, Space, Write};
 use little_raft::testing::{self, Broken};
 use little_raft::{Bytes, Cluster, Entry, ReplicaId, StateMachine, Storage};
 
@@ -35,9 +35,9 @@ fn the_parts_of_the_library_keep_their_promises() {
         let identity = Identity {
             cluster: 1,
             replica: id,
-            incarnation: id.0,
+            directory_id: id.0,
             boot: 1,
-            founders: Vec::new(),
+            initial_members: Vec::new(),
         };
         TcpCluster::bind(&addresses[&id], &identity, addresses.clone()).expect("it is free")
     };
@@ -63,8 +63,8 @@ enum Mistake {
 }
 
 impl Storage for Wrong {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
-        let mut opened = Storage::open(&mut self.0, founding)?;
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+        let mut opened = Storage::open(&mut self.0, bootstrap)?;
         match self.1 {
             Mistake::ForgetsVotes => opened.restored.hard_state.vote = None,
             Mistake::CountsNoStarts => opened.identity.boot = 1,

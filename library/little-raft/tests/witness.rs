@@ -14,7 +14,7 @@ use little_raft::error::{
 };
 use little_raft::recovery::{Recovery, recover_group};
 use little_raft::status::State;
-use little_raft::storage::{Founding, LogReader, Opened, SnapshotFiles, Space, Write};
+use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
 use little_raft::{Builder, MemberChange, Replica, ReplicaId, StateMachine, Storage, Witness};
 
 const WITNESS: u64 = 3;
@@ -64,8 +64,8 @@ struct Seen {
 }
 
 impl Storage for Seen {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
-        let opened = self.log.open(founding)?;
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+        let opened = self.log.open(bootstrap)?;
         let _ = self.reader.set(self.log.reader());
         Ok(opened)
     }
@@ -336,7 +336,7 @@ fn who_joins_as_something_else_than_it_is_stops() {
         until("it stops", || witness.stopped()),
     ];
     for reason in ends {
-        assert_eq!(reason, StopReason::Misfit);
+        assert_eq!(reason, StopReason::RoleMismatch);
         assert!(reason.is_failure(), "{reason}");
     }
 }

@@ -90,7 +90,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let hello = Hello {
             cluster: 1,
             replica,
-            incarnation: 1,
+            directory_id: 1,
             boot: 1,
         };
         let tcp = listener.start(hello, peers.clone(), player.clone())?;
@@ -104,8 +104,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         cluster: 1,
         from: ids[0],
         to: ids[1],
-        from_incarnation: 1,
-        to_incarnation: None,
+        from_directory_id: 1,
+        to_directory_id: None,
         boot: 1,
         term: 1,
         body: Body::Forward(forward),

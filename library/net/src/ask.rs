@@ -9,7 +9,7 @@ use crate::call::Dialed;
 use crate::hello::{Greeting, Purpose};
 use crate::{Hello, Tls};
 
-/// A replica that asks a group to let it in.
+/// A replica that asks a group to accept it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Newcomer {
     /// The id that it wants.
@@ -37,7 +37,7 @@ pub enum JoinError {
 /// # Errors
 /// If nobody answers within `timeout`, or the answer is not that of a replica of this version.
 pub fn ask(address: &str, timeout: Duration, tls: Option<&Tls>) -> io::Result<Hello> {
-    let greeting = Greeting::of_stranger(ReplicaId(0), Purpose::Identify, "");
+    let greeting = Greeting::of_unknown_peer(ReplicaId(0), Purpose::Identify, "");
     exchange(&greeting, address, timeout, tls).map_err(io::Error::other)
 }
 
@@ -54,7 +54,7 @@ pub fn ask_to_join(
 ) -> Result<Hello, JoinError> {
     let witness = newcomer.witness;
     let purpose = Purpose::Join { witness };
-    let greeting = Greeting::of_stranger(newcomer.replica, purpose, &newcomer.address);
+    let greeting = Greeting::of_unknown_peer(newcomer.replica, purpose, &newcomer.address);
     exchange(&greeting, address, timeout, tls)
 }
 

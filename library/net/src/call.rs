@@ -25,7 +25,7 @@ impl Caller {
     /// # Errors
     /// If nobody answers within `timeout`, or the replica refuses the connection.
     pub fn dial(address: &str, timeout: Duration, tls: Option<&Tls>) -> Result<Self, JoinError> {
-        let greeting = Greeting::of_stranger(ReplicaId(0), Purpose::Call, "");
+        let greeting = Greeting::of_unknown_peer(ReplicaId(0), Purpose::Call, "");
         let (_, dialed) = Dialed::greet(&greeting, address, timeout, tls)?;
         let frames = Frames::new(&Options::default());
         Ok(Self { dialed, frames })

@@ -77,8 +77,8 @@ pub enum Reason {
     },
     /// The other side belongs to another cluster.
     #[error(
-        "it belongs to cluster {theirs:016x}, this replica to {ours:016x}; compare both sides' founders, witnesses and token; \
-         who was to join and has founded a cluster of its own must begin anew, with another directory, as one that joins"
+        "it belongs to cluster {theirs:016x}, this replica to {ours:016x}; compare both sides' initial members, witnesses and token; \
+         who was to join and has bootstrapped a cluster of its own must begin anew, with another directory, as one that joins"
     )]
     OtherCluster {
         /// The cluster of this replica.

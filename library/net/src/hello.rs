@@ -31,8 +31,8 @@ pub struct Hello {
     pub cluster: u64,
     /// The replica.
     pub replica: ReplicaId,
-    /// The incarnation of its data directory.
-    pub incarnation: u64,
+    /// The id of its data directory.
+    pub directory_id: u64,
     /// The boot number: how often the directory was started.
     pub boot: u64,
 }
@@ -54,7 +54,7 @@ pub(crate) enum Purpose {
     Carry(Class),
     /// The dialer only asks who listens.
     Identify,
-    /// The dialer asks the group to let it in, as a witness or as a full replica.
+    /// The dialer asks the group to accept it, as a witness or as a full replica.
     Join { witness: bool },
     /// The dialer is a program outside of the group. Its requests follow.
     Call,
@@ -98,11 +98,11 @@ pub(crate) enum Answer {
 impl Greeting {
     /// Returns the greeting of a dialer that knows no cluster yet. So the greeting names none, and wants no particular
     /// replica.
-    pub(crate) fn of_stranger(replica: ReplicaId, purpose: Purpose, address: &str) -> Self {
+    pub(crate) fn of_unknown_peer(replica: ReplicaId, purpose: Purpose, address: &str) -> Self {
         let who = Hello {
             cluster: 0,
             replica,
-            incarnation: 0,
+            directory_id: 0,
             boot: 0,
         };
         Self {
@@ -262,7 +262,7 @@ fn decode_head(magic: [u8; 4], head: [u8; HEAD_BYTES]) -> Result<(u16, usize), R
 fn put_hello(out: &mut BytesMut, hello: &Hello) {
     out.put_u64_le(hello.cluster);
     out.put_u64_le(hello.replica.0);
-    out.put_u64_le(hello.incarnation);
+    out.put_u64_le(hello.directory_id);
     out.put_u64_le(hello.boot);
 }
 
@@ -271,7 +271,7 @@ fn take_hello(body: &mut Bytes) -> Hello {
     Hello {
         cluster: body.get_u64_le(),
         replica: ReplicaId(body.get_u64_le()),
-        incarnation: body.get_u64_le(),
+        directory_id: body.get_u64_le(),
         boot: body.get_u64_le(),
     }
 }

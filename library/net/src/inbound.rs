@@ -46,14 +46,14 @@ impl Inbound {
     }
 
     /// Notes that a dialer which is no peer has said what it wants. Returns how many such connections there are.
-    pub(crate) fn greeted_by_stranger(&self, number: u64) -> usize {
+    pub(crate) fn greeted_by_unknown_peer(&self, number: u64) -> usize {
         let mut connections = lock(&self.connections);
         if let Some(connection) = connections.get_mut(&number) {
             connection.has_greeted = true;
         }
-        let strangers = connections.values();
-        let strangers = strangers.filter(|one| one.has_greeted && one.sender.is_none());
-        strangers.count()
+        let unknown = connections.values();
+        let unknown = unknown.filter(|one| one.has_greeted && one.sender.is_none());
+        unknown.count()
     }
 
     /// Notes that a peer's handshake is done.

@@ -13,7 +13,7 @@
 //!   size limit. At the limit, *all* queued appends for that peer are dropped and the peer is reported as unreachable,
 //!   because one append lost from the middle of a pipeline costs more than all of them.
 //! - **Receiving** uses one thread for each connection. [`Handler::deliver`] runs on it.
-//! - **The handshake** names both sides. Strangers are refused, and both sides report the reason.
+//! - **The handshake** names both sides. Unknown peers are refused, and both sides report the reason.
 //! - **TLS** is the feature `tls`. Then both sides of each connection show a certificate first.
 //! - **No bytes from outside** can cause a panic or an allocation beyond a limit (rule 11).
 //!

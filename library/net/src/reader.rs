@@ -57,7 +57,7 @@ fn talk(
     match greeted.map(|greeting| (greeting.purpose, greeting)) {
         Ok((Purpose::Identify, _)) => drop(welcome(stream, &mut channel, shared)),
         Ok((Purpose::Call | Purpose::Join { .. }, _))
-            if shared.inbound.greeted_by_stranger(number) > shared.options.max_callers =>
+            if shared.inbound.greeted_by_unknown_peer(number) > shared.options.max_callers =>
         {
             let limit = shared.options.max_callers;
             let text = format!("{limit} programs are connected to it already; ask another one");

@@ -48,7 +48,7 @@ pub trait Handler: Send + Sync + 'static {
     /// Adds a new replica to the group. Returns once it is a member. This call may take as long as the change of members.
     ///
     /// # Errors
-    /// The reason why it is not let in, as a text for the new replica's operator.
+    /// The reason why it is not accepted, as a text for the new replica's operator.
     fn join(&self, newcomer: Newcomer) -> Result<(), String> {
         let _ = newcomer;
         Err("this replica takes no requests to join".into())
@@ -146,7 +146,7 @@ impl Shared {
         }
     }
 
-    /// Counts a refusal. Reports it unless the same one was reported recently, because a stranger may dial many times a
+    /// Counts a refusal. Reports it unless the same one was reported recently, because an unknown peer may dial many times a
     /// second.
     pub(crate) fn refuse(&self, refusal: Refusal) {
         self.refused.fetch_add(1, Ordering::Relaxed);

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use little_raft_core::{Entry, EntryKind, HardState, Member, Position, ReplicaId, Write};
-use little_raft_wal::{Founding, Options, RealDisk, Wal, fresh_incarnation};
+use little_raft_wal::{Bootstrap, Options, RealDisk, Wal, fresh_directory_id};
 
 const PAYLOAD_BYTES: usize = 256;
 const BATCH_BYTES: usize = 376;
@@ -36,14 +36,14 @@ struct Log(Wal);
 
 impl Log {
     fn open(dir: &Path) -> Result<Self, Box<dyn Error>> {
-        let founding = Founding {
+        let bootstrap = Bootstrap {
             cluster: 1,
             replica: ReplicaId(1),
-            founders: vec![Member::voter(1, "localhost:1")],
-            incarnation: fresh_incarnation(),
+            initial_members: vec![Member::voter(1, "localhost:1")],
+            directory_id: fresh_directory_id(),
         };
         let (mut wal, recovered) =
-            Wal::open(Arc::new(RealDisk), dir, Options::default(), &founding)?;
+            Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap)?;
         if recovered.identity.boot > 1 {
             return Err("give a new directory".into());
         }

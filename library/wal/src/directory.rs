@@ -11,7 +11,7 @@ use little_raft_core::Identity;
 use crate::Options;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{Damage, OpenError};
-use crate::identity::{self, Founding};
+use crate::identity::{self, Bootstrap};
 use crate::manifest::{Listed, Manifest};
 use crate::recovery::read_header;
 use crate::segment::{
@@ -37,7 +37,7 @@ pub(crate) fn create(
     disk: &dyn Disk,
     dir: &Path,
     options: &Options,
-    founding: &Founding,
+    bootstrap: &Bootstrap,
     no_identity: bool,
 ) -> Result<Identity, OpenError> {
     let names = disk.list(dir).map_err(|error| OpenError::io(dir, error))?;
@@ -48,16 +48,16 @@ pub(crate) fn create(
         let what = "the file is missing, though there is a log";
         return Err(Damage::new(dir.join("identity"), 0, what).into());
     }
-    let identity = founding.unfinished();
+    let identity = bootstrap.unfinished();
     identity::store(disk, dir, &identity)?;
     let path = segment_path(dir, FIRST_SEGMENT);
-    make_first_segment(disk, dir, &path, options, identity.incarnation)
+    make_first_segment(disk, dir, &path, options, identity.directory_id)
         .map_err(|error| OpenError::io(&path, error))?;
     let listed = Listed {
         first: FIRST_SEGMENT,
         last: FIRST_SEGMENT,
     };
-    Manifest::create(disk, dir, identity.incarnation, listed)
+    Manifest::create(disk, dir, identity.directory_id, listed)
         .map_err(|error| OpenError::io(&dir.join("manifest"), error))?;
     Ok(identity)
 }
@@ -67,10 +67,10 @@ fn make_first_segment(
     dir: &Path,
     path: &Path,
     options: &Options,
-    incarnation: u64,
+    directory_id: u64,
 ) -> io::Result<()> {
     let file = reserve(disk, path, options.first_bytes(), true)?;
-    let identity = segment_identity(incarnation, FIRST_SEGMENT);
+    let identity = segment_identity(directory_id, FIRST_SEGMENT);
     let chain = Chain {
         next: 1,
         checksum: 0,
@@ -137,7 +137,7 @@ fn remove_leftovers(
             continue;
         }
         if let Some(number) = number.filter(|number| *number > listed.last) {
-            check_unlisted(disk, &path, number, identity.incarnation, manifest.path())?;
+            check_unlisted(disk, &path, number, identity.directory_id, manifest.path())?;
         }
         if name.ends_with(".recycled") && recycled.len() < 2 {
             let length = disk.open(&path).and_then(|file| file.length());
@@ -160,7 +160,7 @@ fn check_unlisted(
     disk: &dyn Disk,
     path: &Path,
     number: u64,
-    incarnation: u64,
+    directory_id: u64,
     manifest: &Path,
 ) -> Result<(), OpenError> {
     let segment = Segment {
@@ -171,7 +171,7 @@ fn check_unlisted(
             .map_err(|error| OpenError::io(path, error))?,
         bytes: 0,
     };
-    match read_header(&segment, incarnation)? {
+    match read_header(&segment, directory_id)? {
         Some(_) => {
             let what = format!(
                 "it does not list {} any more, which was begun",

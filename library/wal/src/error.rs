@@ -94,20 +94,20 @@ pub enum OpenError {
     },
     /// The directory's group began with other members.
     #[error(
-        "data directory {} was founded by {recorded}, but {given} was given; give the founders again (later changes \
+        "data directory {} was bootstrapped by {recorded}, but {given} was given; give the initial members again (later changes \
          of members are in the log); only a new replica gets another directory", dir.display()
     )]
-    OtherFounders {
+    OtherInitialMembers {
         /// The directory.
         dir: PathBuf,
-        /// The founders that the directory records, as `id=address` with commas.
+        /// The initial members that the directory records, as `id=address` with commas.
         recorded: String,
-        /// The founders that were given.
+        /// The initial members that were given.
         given: String,
     },
-    /// The replica joined its group later, and was given founders.
+    /// The replica joined its group later, and was given initial members.
     #[error(
-        "data directory {} belongs to a replica that has joined its group; start it as one that joins, not as a founder",
+        "data directory {} belongs to a replica that has joined its group; start it as one that joins, not as an initial member",
         dir.display()
     )]
     Joined {

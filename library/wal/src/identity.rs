@@ -19,40 +19,40 @@ const BYTES_MAX: usize = 1 << 20;
 
 /// The replica that opens a directory. A new directory records it; an old one must have recorded the same.
 #[derive(Clone, Debug)]
-pub struct Founding {
+pub struct Bootstrap {
     /// The cluster.
     pub cluster: u64,
     /// The replica.
     pub replica: ReplicaId,
     /// The members that the group begins with. An empty list accepts the recorded ones.
-    pub founders: Vec<Member>,
-    /// The incarnation for a new directory, see [`fresh_incarnation`]. An old directory keeps its own.
-    pub incarnation: u64,
+    pub initial_members: Vec<Member>,
+    /// The id for a new directory, see [`fresh_directory_id`]. An old directory keeps its own.
+    pub directory_id: u64,
 }
 
 /// Returns a random number that identifies a new data directory (rule 13). It is never zero.
-pub fn fresh_incarnation() -> u64 {
+pub fn fresh_directory_id() -> u64 {
     // The standard library seeds each `RandomState` from the system's randomness.
     RandomState::new().build_hasher().finish().max(1)
 }
 
-impl Founding {
+impl Bootstrap {
     /// Returns the identity of a directory that is being created. Boot number 0 marks it as unfinished.
     pub(crate) fn unfinished(&self) -> Identity {
         Identity {
             cluster: self.cluster,
             replica: self.replica,
-            incarnation: self.incarnation.max(1),
+            directory_id: self.directory_id.max(1),
             boot: 0,
-            founders: sorted_by_id(&self.founders),
+            initial_members: sorted_by_id(&self.initial_members),
         }
     }
 
     /// Compares this with the recorded identity. The error names the difference that explains most.
     ///
-    /// A recovered group has a new cluster number, which can't be derived from its founders. So its directory also
-    /// opens with the settings from before the recovery, and with those of the one replica that is left. The recorded
-    /// identity then holds.
+    /// A recovered group has a new cluster number, which can't be derived from its initial members. So its directory
+    /// also opens with the settings from before the recovery, and with those of the one replica that is left. The
+    /// recorded identity then holds.
     pub(crate) fn check(
         &self,
         recorded: &Identity,
@@ -65,8 +65,11 @@ impl Founding {
         }
         let same_cluster = recorded.cluster == self.cluster;
         let same_replica = recorded.replica == self.replica;
-        let (ours, given) = (describe(&recorded.founders), describe(&self.founders));
-        let before = former.map(|former| (former.cluster, describe(&former.founders)));
+        let (ours, given) = (
+            describe(&recorded.initial_members),
+            describe(&self.initial_members),
+        );
+        let before = former.map(|former| (former.cluster, describe(&former.initial_members)));
         let by_former = |(_, before): &&(u64, String)| *before == given && same_replica;
         if let Some((recorded, _)) = before.as_ref().filter(by_former) {
             let (recorded, given) = (*recorded, self.cluster);
@@ -84,7 +87,7 @@ impl Founding {
                 None if ours.is_empty() => return Err(OpenError::Joined { dir }),
                 None => ours,
             };
-            return Err(OpenError::OtherFounders {
+            return Err(OpenError::OtherInitialMembers {
                 dir,
                 recorded,
                 given,
@@ -110,9 +113,10 @@ impl Founding {
     }
 
     fn matches_recovery(&self, recorded: &Identity, former: &Former) -> bool {
-        let given = describe(&self.founders);
-        let as_before = self.cluster == former.cluster && given == describe(&former.founders);
-        let as_left = !given.is_empty() && given == describe(&recorded.founders);
+        let given = describe(&self.initial_members);
+        let as_before =
+            self.cluster == former.cluster && given == describe(&former.initial_members);
+        let as_left = !given.is_empty() && given == describe(&recorded.initial_members);
         recorded.replica == self.replica && (as_before || as_left)
     }
 }

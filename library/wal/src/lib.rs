@@ -35,7 +35,7 @@ mod tests;
 
 pub use disk::{Disk, DiskFile, DiskLock};
 pub use error::{AppendError, Damage, OpenError, ReadError};
-pub use identity::{Founding, fresh_incarnation};
+pub use identity::{Bootstrap, fresh_directory_id};
 pub use reader::Reader;
 pub use real::RealDisk;
 pub use recovery::Torn;

@@ -31,7 +31,7 @@ pub(crate) struct Listed {
 pub(crate) struct Manifest {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
-    incarnation: u64,
+    directory_id: u64,
     /// The number of changes so far. A change is written into slot `generation % 2`.
     generation: u64,
     listed: Listed,
@@ -41,24 +41,24 @@ impl Manifest {
     pub(crate) fn create(
         disk: &dyn Disk,
         dir: &Path,
-        incarnation: u64,
+        directory_id: u64,
         listed: Listed,
     ) -> io::Result<Self> {
         let mut bytes = vec![0; 2 * SLOT_BYTES];
-        bytes[..USED_BYTES].copy_from_slice(&slot(incarnation, 0, listed));
+        bytes[..USED_BYTES].copy_from_slice(&slot(directory_id, 0, listed));
         replace(disk, dir, NAME, &bytes)?;
         let path = dir.join(NAME);
         Ok(Self {
             file: disk.open(&path)?,
             path,
-            incarnation,
+            directory_id,
             generation: 0,
             listed,
         })
     }
 
     /// Loads the newest valid slot. The other slot may hold a change that a crash has torn; nothing depends on it.
-    pub(crate) fn load(disk: &dyn Disk, dir: &Path, incarnation: u64) -> Result<Self, OpenError> {
+    pub(crate) fn load(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<Self, OpenError> {
         let path = dir.join(NAME);
         let bytes = match read_small(disk, &path, 2 * SLOT_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -72,7 +72,7 @@ impl Manifest {
                 continue;
             };
             let found =
-                parse(bytes, incarnation).map_err(|version| other_format(&path, version))?;
+                parse(bytes, directory_id).map_err(|version| other_format(&path, version))?;
             newest = [newest, found]
                 .into_iter()
                 .flatten()
@@ -87,7 +87,7 @@ impl Manifest {
         Ok(Self {
             file,
             path,
-            incarnation,
+            directory_id,
             generation,
             listed,
         })
@@ -121,15 +121,15 @@ impl Manifest {
 
     fn write(&self) -> io::Result<()> {
         let offset = (self.generation % 2) * SLOT_BYTES as u64;
-        let slot = slot(self.incarnation, self.generation, self.listed);
+        let slot = slot(self.directory_id, self.generation, self.listed);
         self.file.write_at(&slot, offset)?;
         self.file.sync_data()
     }
 }
 
-fn slot(incarnation: u64, generation: u64, listed: Listed) -> BytesMut {
+fn slot(directory_id: u64, generation: u64, listed: Listed) -> BytesMut {
     let mut body = BytesMut::with_capacity(32);
-    body.put_u64_le(incarnation);
+    body.put_u64_le(directory_id);
     body.put_u64_le(generation);
     body.put_u64_le(listed.first);
     body.put_u64_le(listed.last);
@@ -143,14 +143,14 @@ fn slot(incarnation: u64, generation: u64, listed: Listed) -> BytesMut {
 
 /// Parses a slot. Returns its generation and list, `None` if the slot is not valid, or its version if that is newer
 /// than ours.
-fn parse(bytes: &[u8], incarnation: u64) -> Result<Option<(u64, Listed)>, u32> {
+fn parse(bytes: &[u8], directory_id: u64) -> Result<Option<(u64, Listed)>, u32> {
     let mut bytes = Bytes::copy_from_slice(bytes);
     if &bytes[..8] != MAGIC {
         return Ok(None);
     }
     bytes.advance(8);
     let (version, checksum) = (bytes.get_u32_le(), bytes.get_u32_le());
-    let valid = crc32c::crc32c(&bytes) == checksum && bytes.get_u64_le() == incarnation;
+    let valid = crc32c::crc32c(&bytes) == checksum && bytes.get_u64_le() == directory_id;
     if version > FORMAT_VERSION && valid {
         return Err(version);
     }

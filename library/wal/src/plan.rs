@@ -5,8 +5,8 @@
 //! log under the old cluster's number nor the old log under the new one. So the plan is stored first, by one rename.
 //! Without the plan, the directory is as before. With it, every start completes the missing steps.
 //!
-//! The plan is never removed, because it also records the cluster and founders from before the recovery. Restoring a
-//! group from a backup creates its directories with a plan, too.
+//! The plan is never removed, because it also records the cluster and initial members from before the recovery.
+//! Restoring a group from a backup creates its directories with a plan, too.
 
 use std::io;
 use std::path::Path;
@@ -25,18 +25,18 @@ const NAME: &str = "recovered";
 const MAGIC: &[u8; 8] = b"LRRECOV\n";
 const BYTES_MAX: usize = 16 << 20;
 
-/// The cluster and founders from before the recovery. The operator's settings may still name them.
+/// The cluster and initial members from before the recovery. The operator's settings may still name them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Former {
     pub(crate) cluster: u64,
-    pub(crate) founders: Vec<Member>,
+    pub(crate) initial_members: Vec<Member>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     /// The new cluster's number.
     pub(crate) cluster: u64,
-    pub(crate) founders: Vec<Member>,
+    pub(crate) initial_members: Vec<Member>,
     pub(crate) former: Former,
     /// The write for the log. It reads as if this replica had been elected alone.
     pub(crate) write: Write,
@@ -47,7 +47,7 @@ impl Plan {
     pub(crate) fn new_identity(&self, recorded: Identity) -> Identity {
         Identity {
             cluster: self.cluster,
-            founders: self.founders.clone(),
+            initial_members: self.initial_members.clone(),
             ..recorded
         }
     }
@@ -68,8 +68,8 @@ impl Plan {
         }
         let damaged = |what: &str| Err(Damage::new(&path, 0, what).into());
         match Self::decode(file.content(&path)?) {
-            Ok((replica, incarnation, plan)) => {
-                if (replica, incarnation) != (owner.replica, owner.incarnation) {
+            Ok((replica, directory_id, plan)) => {
+                if (replica, directory_id) != (owner.replica, owner.directory_id) {
                     return damaged("it is of another data directory");
                 }
                 Ok(Some(plan))
@@ -108,11 +108,11 @@ impl Plan {
     fn encode(&self, owner: &Identity) -> BytesMut {
         let mut out = BytesMut::new();
         owner.replica.encode(&mut out);
-        owner.incarnation.encode(&mut out);
+        owner.directory_id.encode(&mut out);
         self.cluster.encode(&mut out);
-        self.founders.encode(&mut out);
+        self.initial_members.encode(&mut out);
         self.former.cluster.encode(&mut out);
-        self.former.founders.encode(&mut out);
+        self.former.initial_members.encode(&mut out);
         encode_write(&self.write, 0, &mut out);
         out
     }
@@ -121,10 +121,10 @@ impl Plan {
         let owner = (Codec::decode(&mut input)?, Codec::decode(&mut input)?);
         let plan = Self {
             cluster: Codec::decode(&mut input)?,
-            founders: Codec::decode(&mut input)?,
+            initial_members: Codec::decode(&mut input)?,
             former: Former {
                 cluster: Codec::decode(&mut input)?,
-                founders: Codec::decode(&mut input)?,
+                initial_members: Codec::decode(&mut input)?,
             },
             write: decode_write(input)?,
         };

@@ -69,12 +69,12 @@ struct End {
 pub(crate) fn recover(
     disk: &dyn Disk,
     dir: &Path,
-    incarnation: u64,
+    directory_id: u64,
     listed: Listed,
 ) -> Result<Found, OpenError> {
     let mut opened = Vec::new();
     for number in listed.first..=listed.last {
-        opened.push(open_segment(disk, dir, incarnation, number)?);
+        opened.push(open_segment(disk, dir, directory_id, number)?);
     }
     // Only the newest segment may be prepared and not begun.
     let (newest, begun) = match opened.pop() {
@@ -92,7 +92,7 @@ pub(crate) fn recover(
             next: 0,
             checksum: 0,
         },
-        incarnation,
+        directory_id,
     };
     let (mut held, mut end, mut spare, mut torn) = (Vec::new(), None, newest, None);
     let mut must_roll = false;
@@ -159,7 +159,7 @@ fn all_begun(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHeader)>, 
 fn open_segment(
     disk: &dyn Disk,
     dir: &Path,
-    incarnation: u64,
+    directory_id: u64,
     number: u64,
 ) -> Result<Opened, OpenError> {
     let path = segment_path(dir, number);
@@ -180,20 +180,20 @@ fn open_segment(
         file,
         bytes,
     });
-    let header = read_header(&segment, incarnation)?;
+    let header = read_header(&segment, directory_id)?;
     Ok((segment, header))
 }
 
 pub(crate) fn read_header(
     segment: &Segment,
-    incarnation: u64,
+    directory_id: u64,
 ) -> Result<Option<SegmentHeader>, OpenError> {
     let mut header = [0; SEGMENT_HEADER_BYTES];
     let filled = segment
         .file
         .read_at(&mut header, 0)
         .map_err(|error| OpenError::io(&segment.path, error))?;
-    let identity = segment_identity(incarnation, segment.number);
+    let identity = segment_identity(directory_id, segment.number);
     match SegmentHeader::parse(&header[..filled], identity) {
         Beginning::Begun(header) => Ok(Some(header)),
         Beginning::NotBegun => Ok(None),
@@ -205,7 +205,7 @@ pub(crate) fn read_header(
 struct Scan {
     log: LogState,
     chain: Chain,
-    incarnation: u64,
+    directory_id: u64,
 }
 
 impl Scan {
@@ -224,7 +224,7 @@ impl Scan {
             let what = "it does not continue the segment before it";
             return Err(Damage::new(&segment.path, 0, what).into());
         }
-        let identity = segment_identity(self.incarnation, segment.number);
+        let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
         let mut offset = SEGMENT_HEADER_BYTES as u64;
         let mut newest = None;
@@ -359,7 +359,7 @@ impl Scan {
 
     /// Checks a segment that is listed and seems not begun. A later batch in it proves that its beginning is damaged.
     fn torn_beginning(&self, segment: &Segment) -> Result<Option<Torn>, OpenError> {
-        let identity = segment_identity(self.incarnation, segment.number);
+        let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
         let first = SEGMENT_HEADER_BYTES as u64;
         if let Some(later_batch) = self.later_batch(&mut window, identity, first)? {

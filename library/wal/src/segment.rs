@@ -72,9 +72,9 @@ pub(crate) enum Beginning {
 
 /// Returns the number that marks a segment's own bytes. Leftovers in a recycled file carry another number and never
 /// validate.
-pub(crate) fn segment_identity(incarnation: u64, number: u64) -> u64 {
+pub(crate) fn segment_identity(directory_id: u64, number: u64) -> u64 {
     // This is the finaliser of splitmix64: distinct inputs give distinct outputs.
-    let mut mixed = incarnation ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mut mixed = directory_id ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)

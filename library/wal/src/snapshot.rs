@@ -54,9 +54,9 @@ pub enum SnapshotError {
     OtherDirectory {
         /// The file.
         file: PathBuf,
-        /// The incarnation of the data directory that the snapshot belongs to.
+        /// The id of the data directory that the snapshot belongs to.
         recorded: u64,
-        /// The incarnation of the data directory that the file was found in.
+        /// The id of the data directory that the file was found in.
         given: u64,
     },
     /// The newest snapshot is damaged, and no older one reaches the beginning of the log.
@@ -101,8 +101,8 @@ impl SnapshotError {
 pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// The incarnation of the data directory. Each snapshot records it.
-    incarnation: u64,
+    /// The id of the data directory. Each snapshot records it.
+    directory_id: u64,
     temporaries: Arc<AtomicU64>,
 }
 
@@ -115,14 +115,14 @@ pub struct Newest {
 }
 
 impl SnapshotStore {
-    /// Opens the store in `dir` for the data directory of this incarnation, and creates it if there is none. Removes
+    /// Opens the store in `dir` for the data directory with this id, and creates it if there is none. Removes
     /// the files of unfinished writers. Makes the names of the finished snapshots durable, because a killed process may
     /// not have done so.
     ///
     /// # Errors
     /// [`SnapshotError::OtherDirectory`] if a snapshot was made in another data directory, and any other error of the
     /// disk.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path, incarnation: u64) -> Result<Self, SnapshotError> {
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, directory_id: u64) -> Result<Self, SnapshotError> {
         let failed = |error| SnapshotError::io(dir, error);
         disk.create_dir(dir).map_err(failed)?;
         for name in disk.list(dir).map_err(failed)? {
@@ -131,7 +131,7 @@ impl SnapshotStore {
             }
         }
         disk.sync_dir(dir).map_err(failed)?;
-        let store = Self::existing(disk, dir, incarnation);
+        let store = Self::existing(disk, dir, directory_id);
         for position in store.list()? {
             // Older snapshots are checked too: a later `finish` would remove one of another directory. Damage does not
             // matter here, since `newest` reports it.
@@ -141,11 +141,11 @@ impl SnapshotStore {
     }
 
     /// Returns the store in `dir` for reading. Creates and removes nothing.
-    pub(crate) fn existing(disk: Arc<dyn Disk>, dir: &Path, incarnation: u64) -> Self {
+    pub(crate) fn existing(disk: Arc<dyn Disk>, dir: &Path, directory_id: u64) -> Self {
         Self {
             disk,
             dir: dir.to_path_buf(),
-            incarnation,
+            directory_id,
             temporaries: Arc::default(),
         }
     }
@@ -213,7 +213,7 @@ impl SnapshotStore {
 
     fn read(&self, position: Position) -> Result<Result<SnapshotReader, Damage>, SnapshotError> {
         let path = self.dir.join(name(position));
-        SnapshotReader::open(&*self.disk, &path, self.incarnation)
+        SnapshotReader::open(&*self.disk, &path, self.directory_id)
     }
 
     fn open_checked(
@@ -245,7 +245,7 @@ impl SnapshotStore {
 
     fn writer(&self, base: &Base, file: Arc<dyn DiskFile>, path: PathBuf) -> SnapshotWriter {
         let mut encoded = BytesMut::new();
-        self.incarnation.encode(&mut encoded);
+        self.directory_id.encode(&mut encoded);
         base.encode(&mut encoded);
         let mut buffer = BytesMut::with_capacity(BUFFER_BYTES);
         buffer.put_slice(MAGIC);

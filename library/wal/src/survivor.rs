@@ -40,7 +40,7 @@ pub struct Rewrite {
     /// The new cluster's number. It must never have been used, so that no replica of the old cluster is accepted.
     pub cluster: u64,
     /// The members that the new cluster begins with.
-    pub founders: Vec<Member>,
+    pub initial_members: Vec<Member>,
     /// The write for the log. It must end in an entry that the log can't have yet.
     pub write: Write,
 }
@@ -65,8 +65,8 @@ impl Survivor {
             return Ok(None);
         };
         let plan = Plan::load(&*disk, dir, &recorded)?;
-        let manifest = Manifest::load(&*disk, dir, recorded.incarnation)?;
-        let found = recover(&*disk, dir, recorded.incarnation, manifest.listed())?;
+        let manifest = Manifest::load(&*disk, dir, recorded.directory_id)?;
+        let found = recover(&*disk, dir, recorded.directory_id, manifest.listed())?;
         let (newest_batch, torn) = (found.newest_batch.clone(), found.torn.clone());
         let newest_batch = newest_batch.map(|range| (found.active.clone(), range));
         let upkeep = Upkeep {
@@ -75,8 +75,8 @@ impl Survivor {
             recycled: Vec::new(),
             lock: Some(lock),
         };
-        let incarnation = recorded.incarnation;
-        let wal = Wal::assemble(disk.clone(), dir, options, incarnation, upkeep, found);
+        let directory_id = recorded.directory_id;
+        let wal = Wal::assemble(disk.clone(), dir, options, directory_id, upkeep, found);
         Ok(Some(Self {
             disk,
             dir: dir.to_path_buf(),
@@ -113,7 +113,7 @@ impl Survivor {
     /// Returns the snapshots, for reading.
     pub fn snapshots(&self) -> SnapshotStore {
         let dir = self.wal.snapshots_dir();
-        SnapshotStore::existing(self.disk.clone(), &dir, self.recorded.incarnation)
+        SnapshotStore::existing(self.disk.clone(), &dir, self.recorded.directory_id)
     }
 
     /// Returns whether a recovery was begun on this directory, finished or not.
@@ -154,13 +154,13 @@ impl Survivor {
         self.make_durable()?;
         let now = Former {
             cluster: self.recorded.cluster,
-            founders: self.recorded.founders.clone(),
+            initial_members: self.recorded.initial_members.clone(),
         };
         // After a second recovery, the operator's settings still name the cluster from before the first one.
         let former = self.plan.take().map_or(now, |plan| plan.former);
         let plan = Plan {
             cluster: rewrite.cluster,
-            founders: rewrite.founders,
+            initial_members: rewrite.initial_members,
             former,
             write: rewrite.write,
         };

@@ -33,7 +33,7 @@ pub(crate) struct Shared {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
     pub(crate) options: Options,
-    pub(crate) incarnation: u64,
+    pub(crate) directory_id: u64,
     pub(crate) index: RwLock<Index>,
     pub(crate) upkeep: Mutex<Upkeep>,
     pub(crate) low_space: AtomicBool,

@@ -10,7 +10,7 @@ use little_raft_core::{Identity, Restored, Write};
 use crate::directory::{create, lock, make_durable};
 use crate::disk::Disk;
 use crate::error::{AppendError, Damage, OpenError};
-use crate::identity::{self, Founding};
+use crate::identity::{self, Bootstrap};
 use crate::log_state::{LogState, Run};
 use crate::manifest::Manifest;
 use crate::plan::Plan;
@@ -111,7 +111,7 @@ impl Wal {
         disk: Arc<dyn Disk>,
         dir: &Path,
         options: Options,
-        founding: &Founding,
+        bootstrap: &Bootstrap,
     ) -> Result<(Self, Recovered), OpenError> {
         disk.create_dir(dir)
             .map_err(|error| OpenError::io(dir, error))?;
@@ -124,7 +124,7 @@ impl Wal {
                     None => recorded,
                 };
                 let former = plan.as_ref().map(|plan| &plan.former);
-                founding.check(&identity, former, dir)?;
+                bootstrap.check(&identity, former, dir)?;
                 (identity, plan)
             }
             unfinished => {
@@ -132,11 +132,11 @@ impl Wal {
                     Plan::check_absent(&*disk, dir, recorded)?;
                 }
                 let no_identity = unfinished.is_none();
-                (create(&*disk, dir, &options, founding, no_identity)?, None)
+                (create(&*disk, dir, &options, bootstrap, no_identity)?, None)
             }
         };
-        let manifest = Manifest::load(&*disk, dir, identity.incarnation)?;
-        let found = recover(&*disk, dir, identity.incarnation, manifest.listed())?;
+        let manifest = Manifest::load(&*disk, dir, identity.directory_id)?;
+        let found = recover(&*disk, dir, identity.directory_id, manifest.listed())?;
         let newest_batch = found
             .newest_batch
             .clone()
@@ -154,7 +154,7 @@ impl Wal {
             lock: Some(lock),
         };
         let torn = found.torn.clone();
-        let mut wal = Self::assemble(disk, dir, options, identity.incarnation, upkeep, found);
+        let mut wal = Self::assemble(disk, dir, options, identity.directory_id, upkeep, found);
         if let Some(plan) = &plan {
             plan.append_missing(&mut wal)?;
         }
@@ -189,7 +189,7 @@ impl Wal {
         disk: Arc<dyn Disk>,
         dir: &Path,
         options: Options,
-        incarnation: u64,
+        directory_id: u64,
         upkeep: Upkeep,
         found: Found,
     ) -> Self {
@@ -202,7 +202,7 @@ impl Wal {
             disk,
             dir: dir.to_path_buf(),
             options,
-            incarnation,
+            directory_id,
             index: RwLock::new(index),
             upkeep: Mutex::new(upkeep),
             low_space: AtomicBool::new(false),
@@ -382,7 +382,7 @@ impl Wal {
 
     /// Writes the batch at offset `begin`. Returns the offset of its body.
     fn write_here(&mut self, buffer: &mut BytesMut, begin: u64) -> Result<u64, AppendError> {
-        let identity = segment_identity(self.shared.incarnation, self.active.number);
+        let identity = segment_identity(self.shared.directory_id, self.active.number);
         let checksum = BatchHeader::write(buffer, identity, self.chain, false);
         let active = self.active.clone();
         self.write_flushed(&active, buffer, begin)?;
@@ -394,7 +394,7 @@ impl Wal {
     fn write_next_segment(&mut self, buffer: &mut BytesMut) -> Result<u64, AppendError> {
         let need = end_with_marker(buffer.len() as u64);
         let next = self.next_segment(need)?;
-        let identity = segment_identity(self.shared.incarnation, next.number);
+        let identity = segment_identity(self.shared.directory_id, next.number);
         let header = SegmentHeader {
             identity,
             previous_end: self.end,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use little_raft_core::{HardState, ReplicaId, Write};
-use little_raft_wal::{Founding, OpenError, Options, RealDisk, Wal};
+use little_raft_wal::{Bootstrap, OpenError, Options, RealDisk, Wal};
 use skipped::skipped;
 
 /// A directory that is removed when the test ends.
@@ -30,17 +30,17 @@ impl Drop for Scratch {
     }
 }
 
-fn founding() -> Founding {
-    Founding {
+fn bootstrap() -> Bootstrap {
+    Bootstrap {
         cluster: 1,
         replica: ReplicaId(1),
-        founders: Vec::new(),
-        incarnation: 5,
+        initial_members: Vec::new(),
+        directory_id: 5,
     }
 }
 
 fn open(dir: &Path) -> Result<(Wal, little_raft_wal::Recovered), OpenError> {
-    Wal::open(Arc::new(RealDisk), dir, Options::default(), &founding())
+    Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap())
 }
 
 fn vote(term: u64) -> Write {

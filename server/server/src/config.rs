@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use little_raft::ReplicaId;
 use little_raft::Timing;
 use little_raft::builtin::Tls;
-use little_raft::testing::Cable;
+use little_raft::testing::Partition;
 use little_raft_cli::times::seconds;
 
 mod access;
@@ -22,8 +22,8 @@ pub mod environment;
 mod error;
 mod etcd_flags;
 pub(crate) mod file;
-mod founders;
 pub mod go_flags;
+mod initial_members;
 mod limits;
 mod peer_certificates;
 mod retention;
@@ -41,8 +41,8 @@ pub use ciphers::{CipherArgs, TlsVersion};
 pub use client_ports::{ClientPort, Content};
 pub use error::ConfigError;
 pub use etcd_flags::EtcdFlags;
-pub use founders::{Founder, MemberArgs};
-pub(crate) use founders::{names, replica_id};
+pub use initial_members::{InitialMember, MemberArgs};
+pub(crate) use initial_members::{names, replica_id};
 pub use peer_certificates::PeerCertificateArgs;
 pub use retention::{CompactionMode, Retention};
 pub(crate) use spelling::{is_same, is_same_place};
@@ -96,18 +96,18 @@ pub struct ServeArgs {
     /// The versions of TLS and the cipher suites.
     #[command(flatten)]
     pub ciphers: CipherArgs,
-    /// new: the members in --initial-cluster found a cluster; existing: this replica joins a running cluster, or did
+    /// new: the members in --initial-cluster bootstrap a cluster; existing: this replica joins a running cluster, or did
     /// so earlier.
     #[arg(long, value_enum, default_value = "new")]
     pub initial_cluster_state: ClusterState,
-    /// Peer URL of any member of a running cluster, which lets this replica in at its first start. --initial-cluster is not
+    /// Peer URL of any member of a running cluster, which accepts this replica at its first start. --initial-cluster is not
     /// needed then.
     #[arg(long)]
     pub join: Option<String>,
     /// Peer URL at which the others reach this replica now, if it has moved. The cluster notices, and records it.
     #[arg(long)]
     pub advertise_peer_url: Option<String>,
-    /// Founders that are witnesses, as name,name [default: none]; the same on all founders
+    /// Initial members that are witnesses, as name,name [default: none]; the same on all initial members
     #[arg(long)]
     pub initial_witnesses: Option<String>,
     /// Start a witness, which votes but has no data. Two replicas and a witness survive the loss of any one of them.
@@ -177,7 +177,7 @@ fn log_level(text: &str) -> Result<tracing::Level, String> {
 /// Whether the cluster is new or exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ClusterState {
-    /// The founders create the cluster.
+    /// The initial members create the cluster.
     New,
     /// The cluster exists already.
     Existing,
@@ -204,17 +204,17 @@ pub struct Config {
     /// Whether this replica has started in its data directory before. Then that directory decides who it is and in which
     /// cluster, whatever the flags say that begin with --initial.
     pub has_begun: bool,
-    /// Whether this replica joins an existing cluster, now or earlier, instead of founding one.
+    /// Whether this replica joins an existing cluster, now or earlier, instead of bootstrapping one.
     pub joins: bool,
-    /// The `host:port` of the member that lets this replica in at its first start.
+    /// The `host:port` of the member that accepts this replica at its first start.
     pub join_at: Option<String>,
     /// The `host:port` at which the others reach this replica, if it has moved.
     pub moved_to: Option<String>,
     /// Whether this replica is a witness, which votes but has no data.
     pub is_witness: bool,
-    /// All founders, in the order of their ids. If this replica joins or has begun, these are the members named in its
+    /// All initial members, in the order of their ids. If this replica joins or has begun, these are the members named in its
     /// flags, and itself.
-    pub founders: Vec<Founder>,
+    pub initial_members: Vec<InitialMember>,
     /// The data directory.
     pub data_dir: PathBuf,
     /// The cluster's token.
@@ -257,8 +257,8 @@ pub struct Config {
     pub bcrypt_cost: u32,
     /// The time after which an idle watch hears that nothing has happened.
     pub progress_interval: Duration,
-    /// The cable that the parent process can pull, in a demonstration.
-    pub cable: Option<Cable>,
+    /// The partition by which the parent process can cut this replica off, in a demonstration.
+    pub partition: Option<Partition>,
 }
 
 impl Config {
@@ -271,23 +271,23 @@ impl Config {
         let data_dir = args.data_dir.clone();
         let data_dir = data_dir.unwrap_or_else(|| args.member.default_data_dir());
         let recorded = recorded(&data_dir);
-        let (own, mut founders) = match &recorded {
+        let (own, mut initial_members) = match &recorded {
             Some(identity) => args.member.recorded(identity)?,
-            None => args.member.founders()?,
+            None => args.member.initial_members()?,
         };
         let joins = match &recorded {
-            Some(identity) => identity.founders.is_empty(),
+            Some(identity) => identity.initial_members.is_empty(),
             None => args.join.is_some() || args.initial_cluster_state == ClusterState::Existing,
         };
         let has_begun = recorded.is_some();
         if !has_begun && !joins {
-            name_witnesses(args, &mut founders)?;
+            name_witnesses(args, &mut initial_members)?;
         }
         let listens = several("--listen-peer-urls", &args.listen_peer_urls)?;
         let cipher_suites = args.ciphers.suites()?;
         let peer_tls = peer_tls(listens[0], args)?;
         let peer_tls = peer_tls.map(|tls| tls.cipher_suites(&cipher_suites[..]));
-        check_schemes(&listens, if has_begun { &[] } else { &founders })?;
+        check_schemes(&listens, if has_begun { &[] } else { &initial_members })?;
         let client_ports = client_ports::of(args, &data_dir, &cipher_suites)?;
         let advertised = args
             .advertise_client_urls
@@ -303,7 +303,7 @@ impl Config {
                 )),
             })
             .collect::<Result<_, _>>()?;
-        if !has_begun && joins && args.join.is_none() && founders.len() == 1 {
+        if !has_begun && joins && args.join.is_none() && initial_members.len() == 1 {
             return Err(ConfigError::NobodyToJoin);
         }
         Ok(Self {
@@ -315,7 +315,7 @@ impl Config {
             join_at: address_in("--join", args.join.as_ref())?,
             moved_to: address_in("--advertise-peer-url", args.advertise_peer_url.as_ref())?,
             is_witness: args.witness,
-            founders,
+            initial_members,
             data_dir,
             token: args.member.initial_cluster_token.clone(),
             client_ports,
@@ -340,7 +340,7 @@ impl Config {
             auth_token_ttl: limits::auth_token_ttl(args.auth_token_ttl),
             bcrypt_cost: args.bcrypt_cost,
             progress_interval: limits::progress_interval(args),
-            cable: None,
+            partition: None,
         })
     }
 
@@ -388,7 +388,7 @@ fn peer_addresses(listens: &[&str]) -> Result<Vec<SocketAddr>, ConfigError> {
 }
 
 /// Checks that all members speak TLS with each other, or none.
-fn check_schemes(listens: &[&str], members: &[Founder]) -> Result<(), ConfigError> {
+fn check_schemes(listens: &[&str], members: &[InitialMember]) -> Result<(), ConfigError> {
     let is_tls = |url: &str| url.trim().to_ascii_lowercase().starts_with("https://");
     let members = members.iter().map(|it| &it.peer_url[..]);
     let mut all = listens.iter().copied().chain(members);
@@ -443,22 +443,25 @@ fn address_in(flag: &'static str, url: Option<&String>) -> Result<Option<String>
     Ok(address.map(str::to_owned))
 }
 
-/// Marks the witnesses among the founders. Fails if --initial-witnesses and --witness disagree about this replica.
-fn name_witnesses(args: &ServeArgs, founders: &mut [Founder]) -> Result<(), ConfigError> {
+/// Marks the witnesses among the initial members. Fails if --initial-witnesses and --witness disagree about this replica.
+fn name_witnesses(
+    args: &ServeArgs,
+    initial_members: &mut [InitialMember],
+) -> Result<(), ConfigError> {
     for name in args.initial_witnesses.iter().flat_map(|it| listed(it)) {
-        match founders.iter_mut().find(|it| it.name == name) {
-            Some(founder) => founder.is_witness = true,
+        match initial_members.iter_mut().find(|it| it.name == name) {
+            Some(member) => member.is_witness = true,
             None => {
-                let (name, names) = (name.into(), names(founders));
+                let (name, names) = (name.into(), names(initial_members));
                 return Err(ConfigError::UnknownWitness { name, names });
             }
         }
     }
-    if founders.iter().all(|it| it.is_witness) {
+    if initial_members.iter().all(|it| it.is_witness) {
         return Err(ConfigError::NobodyToLead);
     }
     let name = args.member.name.clone();
-    let own = founders.iter().find(|it| it.name == name);
+    let own = initial_members.iter().find(|it| it.name == name);
     match own.map(|own| (own.is_witness, args.witness)) {
         Some((true, false)) => Err(ConfigError::IsWitness { name }),
         Some((false, true)) => Err(ConfigError::NoWitness { name }),

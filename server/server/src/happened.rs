@@ -45,8 +45,8 @@ fn kind(event: &Event) -> Option<Kind> {
             leader: None,
             ..
         }) => return None,
-        // Founders do so until they have heard of each other.
-        Event::Raft(RaftEvent::VoteRefused(_, VoteRefusal::NoPart)) => return None,
+        // Initial members do so until they have heard of each other.
+        Event::Raft(RaftEvent::VoteRefused(_, VoteRefusal::MayNotVote)) => return None,
         Event::Raft(
             RaftEvent::Leadership { .. }
             | RaftEvent::Campaigns(_)
@@ -59,7 +59,7 @@ fn kind(event: &Event) -> Option<Kind> {
         }
         Event::DiskFree => Kind::Data,
         Event::Flushed(time) if *time >= SLOW_FLUSH => Kind::Trouble,
-        Event::Raft(_) | Event::DiskFull | Event::Setback(_) => Kind::Trouble,
+        Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
         Event::Stopped(reason) if reason.is_failure() => Kind::Trouble,
         Event::Stopped(_) => Kind::Remark,
         // `Unreachable` comes again and again, and the page shows who is silent.

@@ -1,4 +1,4 @@
-//! The ports for clients: they listen, let clients in, and bound what these may take.
+//! The ports for clients: they listen, accept clients, and bound what these may take.
 
 pub(crate) mod anonymous;
 pub(crate) mod connections;

@@ -92,7 +92,7 @@ pub enum ServeError {
         if *.is_witness { "a full one" } else { "a witness" },
         if *.is_witness { "without" } else { "with" }
     )]
-    Misfit {
+    RoleMismatch {
         /// Whether this replica was started as a witness.
         is_witness: bool,
     },
@@ -125,8 +125,8 @@ pub enum ServeError {
 impl From<StartError> for ServeError {
     fn from(error: StartError) -> Self {
         match error {
-            StartError::IsWitness { .. } => Self::Misfit { is_witness: false },
-            StartError::NoWitness { .. } => Self::Misfit { is_witness: true },
+            StartError::IsWitness { .. } => Self::RoleMismatch { is_witness: false },
+            StartError::NoWitness { .. } => Self::RoleMismatch { is_witness: true },
             error => Self::Start(error),
         }
     }
@@ -192,13 +192,13 @@ pub fn serve(args: &ServeArgs) -> Result<(), ServeError> {
 }
 
 fn serve_with(args: &ServeArgs) -> Result<(), ServeError> {
-    let cable = args.exit_with_stdin.then(parent::obey);
+    let partition = args.exit_with_stdin.then(parent::obey);
     let unused = args.unused.warnings()?;
     for warning in unused.into_iter().chain(environment::warnings(variables())) {
         tracing::warn!("{warning}");
     }
     let mut config = Config {
-        cable,
+        partition,
         ..Config::new(args)?
     };
     expected::take_id(&mut config);
@@ -263,7 +263,7 @@ async fn run(config: Config) -> Result<(), ServeError> {
         let certificates = port.certificates.clone();
         let handshakes =
             certificates.map(|it| Handshakes::new(it, config.client_hosts(), port.is_open));
-        let clients = connections::let_in(listener, handshakes.transpose()?, places.clone());
+        let clients = connections::accept(listener, handshakes.transpose()?, places.clone());
         ports.push((clients, port.content));
     }
     // The replica opens these ports itself, once it has its directory.
@@ -289,7 +289,7 @@ async fn run(config: Config) -> Result<(), ServeError> {
             );
             Ok(())
         }
-        Some(StopReason::Misfit) => Err(ServeError::Misfit {
+        Some(StopReason::RoleMismatch) => Err(ServeError::RoleMismatch {
             is_witness: config.is_witness,
         }),
         Some(reason) => Err(ServeError::stopped(reason, &config.data_dir)),
@@ -387,7 +387,10 @@ async fn witness(
     let views = Views::new(config.id);
     let replica = group(config, &metrics, &views).start_witness()?;
     announce::note_names(config);
-    let names = config.founders.iter().map(|it| (it.id, it.name.clone()));
+    let names = config
+        .initial_members
+        .iter()
+        .map(|it| (it.id, it.name.clone()));
     let witness = Arc::new(Witness {
         replica,
         names: names.collect(),
@@ -465,16 +468,16 @@ fn group<M: StateMachine>(
     views: &Arc<Views>,
 ) -> Builder<M> {
     let (metrics, views) = (Arc::clone(metrics), Arc::clone(views));
-    let founders = config.founders.iter();
-    let witnesses = founders.clone().filter(|it| it.is_witness);
+    let initial_members = config.initial_members.iter();
+    let witnesses = initial_members.clone().filter(|it| it.is_witness);
     // A replica that has begun finds the other members in its log.
-    let members = founders.filter(|it| !config.has_begun || it.id == config.id);
+    let members = initial_members.filter(|it| !config.has_begun || it.id == config.id);
     let members = members.map(|it| (it.id, &it.peer_address[..]));
     let mut builder = Replica::builder(config.id);
     if let Some(tls) = &config.peer_tls {
         builder = builder.tls(tls.clone());
     }
-    let own = config.founders.iter().find(|it| it.id == config.id);
+    let own = config.initial_members.iter().find(|it| it.id == config.id);
     let mut builder = match (&config.join_at, own) {
         (Some(member), Some(own)) if !config.has_begun => {
             builder.join(member).address(&own.peer_address)
@@ -482,8 +485,8 @@ fn group<M: StateMachine>(
         _ if config.joins || config.has_begun => builder.join_once_added(members),
         _ => builder.members(members),
     };
-    if let Some(cable) = &config.cable {
-        builder = builder.cable(cable);
+    if let Some(partition) = &config.partition {
+        builder = builder.partition(partition);
     }
     if let Some(address) = &config.moved_to {
         builder = builder.address(address);
@@ -509,10 +512,10 @@ fn group<M: StateMachine>(
 }
 
 fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
-    let founders = config.founders.iter().filter(|_| !config.joins);
-    let founders = founders.map(|founder| MemberAttributes {
-        id: founder.id.0,
-        name: founder.name.clone(),
+    let initial_members = config.initial_members.iter().filter(|_| !config.joins);
+    let initial_members = initial_members.map(|member| MemberAttributes {
+        id: member.id.0,
+        name: member.name.clone(),
         ..MemberAttributes::default()
     });
     let own = MemberAttributes {
@@ -521,7 +524,7 @@ fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
         client_urls: config.client_urls.clone(),
         token_key: None,
     };
-    founders.chain([own]).map(|it| (it.id, it)).collect()
+    initial_members.chain([own]).map(|it| (it.id, it)).collect()
 }
 
 /// Serves until `stopping` is set, or until the replica has stopped by itself. In the second case it returns the

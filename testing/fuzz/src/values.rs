@@ -77,7 +77,7 @@ pub fn timing(u: &mut Unstructured<'_>) -> Result<Timing> {
 pub fn member(u: &mut Unstructured<'_>) -> Result<Member> {
     Ok(Member {
         id: id(u)?,
-        incarnation: optional(u, number)?,
+        directory_id: optional(u, number)?,
         address: address(u)?,
         role: optional(u, role)?,
         next_role: optional(u, role)?,
@@ -123,9 +123,9 @@ pub fn identity(u: &mut Unstructured<'_>) -> Result<Identity> {
     Ok(Identity {
         cluster: number(u)?,
         replica: id(u)?,
-        incarnation: number(u)?,
+        directory_id: number(u)?,
         boot: number(u)?,
-        founders: list(u, member)?,
+        initial_members: list(u, member)?,
     })
 }
 
@@ -314,7 +314,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
         3 => Body::AppendEntriesReply(AppendEntriesReply {
             stamp: stamp(u)?,
             promise: number(u)?,
-            is_fit: u.arbitrary()?,
+            is_able_to_lead: u.arbitrary()?,
             outcome: append_outcome(u)?,
         }),
         4 => Body::InstallSnapshot(piece(u)?.into()),
@@ -351,8 +351,8 @@ pub fn message(u: &mut Unstructured<'_>) -> Result<Message> {
         cluster: number(u)?,
         from: id(u)?,
         to: id(u)?,
-        from_incarnation: number(u)?,
-        to_incarnation: optional(u, number)?,
+        from_directory_id: number(u)?,
+        to_directory_id: optional(u, number)?,
         boot: number(u)?,
         term: number(u)?,
         body: body(u)?,

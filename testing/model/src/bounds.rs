@@ -207,20 +207,20 @@ impl Setting {
         }
     }
 
-    pub(crate) fn founders(self) -> Membership {
+    pub(crate) fn initial_members(self) -> Membership {
         let members = (1..=3).map(|id| {
             let role = match (self, id) {
                 (Self::Members, 3) => Role::Learner,
                 _ => Role::Voter,
             };
             Member {
-                incarnation: Some(crate::replica::incarnation(ReplicaId(id))),
+                directory_id: Some(crate::replica::directory_id(ReplicaId(id))),
                 role: Some(role),
                 next_role: Some(role),
                 ..Member::voter(id, id.to_string())
             }
         });
-        Membership::founders(members)
+        Membership::initial(members)
     }
 
     /// Returns the membership changes that may be proposed. The steps of each inner list are proposed together.

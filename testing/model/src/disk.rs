@@ -12,11 +12,11 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    pub(crate) fn new(founders: Membership) -> Self {
+    pub(crate) fn new(initial_members: Membership) -> Self {
         Self {
             hard: HardState::default(),
             base: Base {
-                membership: founders,
+                membership: initial_members,
                 ..Base::default()
             },
             entries: Vec::new(),

@@ -16,10 +16,10 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn new(founders: Membership) -> Self {
+    pub(crate) fn new(initial_members: Membership) -> Self {
         Self {
             at: Base {
-                membership: founders,
+                membership: initial_members,
                 ..Base::default()
             },
             digest: 0,

@@ -28,9 +28,9 @@ const IDS: [ReplicaId; 3] = [ReplicaId(1), ReplicaId(2), ReplicaId(3)];
 
 impl Cluster {
     fn started(&self) -> State {
-        let founders = self.setting.founders();
+        let initial_members = self.setting.initial_members();
         let replicas = IDS.map(|id| {
-            let replica = Replica::new(id, founders.clone(), self.setting.habits());
+            let replica = Replica::new(id, initial_members.clone(), self.setting.habits());
             let fingerprint = replica.fingerprint();
             (Arc::new(replica), fingerprint)
         });

@@ -20,7 +20,7 @@ pub(crate) struct Habits {
     pub(crate) leases: Option<Leases>,
 }
 
-pub(crate) fn incarnation(id: ReplicaId) -> u64 {
+pub(crate) fn directory_id(id: ReplicaId) -> u64 {
     100 + id.0
 }
 
@@ -54,9 +54,9 @@ pub(crate) struct Effects {
 }
 
 impl Replica {
-    pub(crate) fn new(id: ReplicaId, founders: Membership, habits: Habits) -> Self {
-        let disk = Disk::new(founders.clone());
-        let machine = Machine::new(founders);
+    pub(crate) fn new(id: ReplicaId, initial_members: Membership, habits: Habits) -> Self {
+        let disk = Disk::new(initial_members.clone());
+        let machine = Machine::new(initial_members);
         Self {
             raft: start(id, 1, &disk, 0, habits),
             boot: 1,
@@ -180,8 +180,8 @@ impl Replica {
         self.durable.keep(&write);
         let number = write.number;
         let mut effects = self.step(Input::Flushed(number));
- effects.messages.splice(..0, reply.map(|it| *it));
- Some(effects)
+        effects.messages.splice(..0, reply.map(|it| *it));
+        Some(effects)
     }
 
     /// Saves a snapshot of the applied state and compacts the log up to there.
@@ -218,7 +218,7 @@ impl Replica {
         (&self.durable, self.boot).hash(&mut hasher);
         (&self.machine, &self.saved, &self.served).hash(&mut hasher);
         for (write, reply) in &self.writes {
- reply.hash(&mut hasher);
+            reply.hash(&mut hasher);
             (write.number, write.hard_state).hash(&mut hasher);
             (&write.base, &write.entries).hash(&mut hasher);
         }
@@ -237,14 +237,14 @@ fn start(id: ReplicaId, boot: u64, disk: &Disk, clock: u64, habits: Habits) -> R
     let identity = Identity {
         cluster: 1,
         replica: id,
-        incarnation: incarnation(id),
+        directory_id: directory_id(id),
         boot,
-        founders: Vec::new(),
+        initial_members: Vec::new(),
     };
     let config = Config {
         timing: habits.timing,
         leases: habits.leases,
-        founding_wait: Duration::ZERO,
+        bootstrap_wait: Duration::ZERO,
         ..Config::new(&identity)
     };
     Raft::new(config, disk.restored(), at(clock)).expect("a timing that works")

@@ -22,7 +22,7 @@ pub(crate) struct Arguments {
     /// Run until so many minutes have passed, whatever --seeds says
     #[arg(long)]
     minutes: Option<u64>,
-    /// How many replicas found the group: a number, or a range such as 3..7
+    /// How many replicas bootstrap the group: a number, or a range such as 3..7
     #[arg(long, value_parser = range)]
     replicas: Option<(u64, u64)>,
     /// Only these faults, separated by commas; `none` for none. A wrong name lists them

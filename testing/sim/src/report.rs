@@ -42,7 +42,7 @@ pub(crate) fn ensure(
 pub struct Report {
     /// The seed.
     pub seed: u64,
-    /// The number of founders.
+    /// The number of initial members.
     pub replicas: u64,
     /// The hash over the whole event log.
     pub hash: u64,

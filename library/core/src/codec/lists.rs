@@ -15,7 +15,7 @@ codec_enum! {
     }
     Change as "change" {
         Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
-        SetPriority(id, priority) = 4, Bind(id, incarnation) = 5, SetTiming(timing) = 6,
+        SetPriority(id, priority) = 4, Bind(id, directory_id) = 5, SetTiming(timing) = 6,
     }
     ChangeError as "change error" {
         UnderWay = 0, Unknown(id) = 1, Known(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
@@ -27,10 +27,10 @@ codec_enum! {
 codec_struct! {
     ReplicaId { 0 }
     Position { term, index }
-    Member { id, incarnation, address, role, next_role, promote_when_caught_up, replaces, priority, witness }
+    Member { id, directory_id, address, role, next_role, promote_when_caught_up, replaces, priority, witness }
     Membership { version, members, timing }
     Timing { heartbeat, election }
-    Identity { cluster, replica, incarnation, boot, founders }
+    Identity { cluster, replica, directory_id, boot, initial_members }
     HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to }
     Base { position, membership, terms }
 }
@@ -113,7 +113,7 @@ impl EntryKind {
 codec_struct! {
     Leases { longest, drift }
     Config {
-        cluster, id, incarnation, boot, timing, witness, leases, founding_wait, seed, message_bytes_max, in_flight_bytes_max,
+        cluster, id, directory_id, boot, timing, witness, leases, bootstrap_wait, seed, message_bytes_max, in_flight_bytes_max,
         in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max
     }
     Now { monotonic, wall }
@@ -136,15 +136,15 @@ codec_enum! {
     Apply as "batch" { Nothing = 0, Entries(slices) = 1, Stored { first, last } = 2 }
     RaftEvent as "event" {
         Leadership { term, leader, state } = 0, Campaigns(campaign) = 1, VoteRefused(candidate, reason) = 2,
-        SteppedDown(reason) = 3, Removed = 4, Replaced(version) = 5, Diverged(at) = 6, Outnumbered = 7, Matches(member) = 8,
+        SteppedDown(reason) = 3, Removed = 4, Replaced(version) = 5, Diverged(at) = 6, StaleStart = 7, Matches(member) = 8,
         LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11
     }
     Campaign as "campaign" { Silence(leader, time) = 0, Transfer(leader) = 1 }
-    VoteRefusal as "vote refusal" { HasLeader(leader) = 0, OldLog(last) = 1, OldTerm = 2, Voted(other) = 3, NoPart = 4 }
+    VoteRefusal as "vote refusal" { HasLeader(leader) = 0, OldLog(last) = 1, OldTerm = 2, Voted(other) = 3, MayNotVote = 4 }
     StepDown as "reason to step down" {
         Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5
     }
     IgnoreReason as "reason to ignore" {
-        OtherRecipient = 0, SenderIncarnation = 1, RecipientIncarnation = 2, FormerBoot = 3, DistantTerm = 4
+        OtherRecipient = 0, SenderDirectoryId = 1, RecipientDirectoryId = 2, FormerBoot = 3, DistantTerm = 4
     }
 }

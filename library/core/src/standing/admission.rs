@@ -5,16 +5,16 @@ use crate::message::Body;
 use crate::raft::Common;
 use crate::{IgnoreReason, Membership, Message, ReplicaId, codec_struct};
 
-/// The data directory and the present start of a peer.
+/// The directory id and the present start of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Peer {
-    incarnation: u64,
+    directory_id: u64,
     /// The latest start that was heard of, or zero before the first message.
     boot: u64,
 }
 
 codec_struct! {
-    Peer { incarnation, boot }
+    Peer { directory_id, boot }
 }
 
 impl Common {
@@ -30,19 +30,19 @@ impl Common {
             return Err(IgnoreReason::OtherRecipient);
         }
         let sender = Peer {
-            incarnation: message.from_incarnation,
+            directory_id: message.from_directory_id,
             boot: message.boot,
         };
         let known = self.peers.get(&message.from).copied();
         let before = known.unwrap_or(sender);
-        if sender.incarnation != before.incarnation {
-            return Err(IgnoreReason::SenderIncarnation);
+        if sender.directory_id != before.directory_id {
+            return Err(IgnoreReason::SenderDirectoryId);
         }
         if message
-            .to_incarnation
-            .is_some_and(|incarnation| incarnation != config.incarnation)
+            .to_directory_id
+            .is_some_and(|directory_id| directory_id != config.directory_id)
         {
-            return Err(IgnoreReason::RecipientIncarnation);
+            return Err(IgnoreReason::RecipientDirectoryId);
         }
         let is_restart = before.boot > 0 && is_later(sender.boot, before.boot);
         let is_former = before.boot > 0 && is_later(before.boot, sender.boot);
@@ -64,13 +64,13 @@ impl Common {
     pub(crate) fn update_peers(&mut self, membership: &Membership) {
         self.peers.retain(|id, _| membership.member(*id).is_some());
         for member in &membership.members {
-            let Some(incarnation) = member.incarnation else {
+            let Some(directory_id) = member.directory_id else {
                 continue;
             };
-            let known = self.peers.get(&member.id).map(|peer| peer.incarnation);
-            if member.id != self.config.id && known != Some(incarnation) {
+            let known = self.peers.get(&member.id).map(|peer| peer.directory_id);
+            if member.id != self.config.id && known != Some(directory_id) {
                 let peer = Peer {
-                    incarnation,
+                    directory_id,
                     boot: 0,
                 };
                 self.peers.insert(member.id, peer);
@@ -78,17 +78,17 @@ impl Common {
         }
     }
 
-    /// Returns the data directory of this replica or of a peer, if it is known.
-    pub(crate) fn incarnation_of(&self, id: ReplicaId) -> Option<u64> {
+    /// Returns the directory id of this replica or of a peer, if it is known.
+    pub(crate) fn directory_id_of(&self, id: ReplicaId) -> Option<u64> {
         if id == self.config.id {
-            return Some(self.config.incarnation);
+            return Some(self.config.directory_id);
         }
-        self.peers.get(&id).map(|peer| peer.incarnation)
+        self.peers.get(&id).map(|peer| peer.directory_id)
     }
 
-    /// Returns the data directory and the present start of a peer, if they are known.
+    /// Returns the directory id and the present start of a peer, if they are known.
     pub(crate) fn start_of(&self, id: ReplicaId) -> Option<(u64, u64)> {
         let peer = self.peers.get(&id)?;
-        Some((peer.incarnation, peer.boot))
+        Some((peer.directory_id, peer.boot))
     }
 }

@@ -50,7 +50,7 @@ impl Common {
         if is_later(boot, self.config.boot) {
             let step = 1 + self.random.below(STEP_MAX);
             self.config.boot = boot.wrapping_add(step);
-            self.out.events.push(RaftEvent::Outnumbered);
+            self.out.events.push(RaftEvent::StaleStart);
         }
     }
 }

@@ -8,8 +8,8 @@
 
 mod admission;
 mod boot;
+mod bootstrap;
 mod divergence;
-mod founding;
 mod loss;
 mod removal;
 
@@ -25,7 +25,7 @@ use crate::{HardState, Position, ReplicaId, codec_enum};
 pub(crate) enum Standing {
     /// No committed membership has contained this replica yet.
     Joining,
-    /// It is an initial member without data, and asks whether its group exists already (`founding.rs`). It waits until the `silent`
+    /// It is an initial member without data, and asks whether its group exists already (`bootstrap.rs`). It waits until the `silent`
     /// members have answered, a leader speaks, or the time `until` has come.
     Bootstrapping {
         silent: BTreeSet<ReplicaId>,
@@ -35,7 +35,7 @@ pub(crate) enum Standing {
     Member,
     /// The membership of this version has removed it (`removal.rs`). A later one may add it again.
     Removed { version: u64 },
-    /// The membership of this version has its id for another data directory (`founding.rs`). It must be removed, and added again.
+    /// The membership of this version has its id for another data directory (`bootstrap.rs`). It must be removed, and added again.
     Wiped { version: u64 },
     /// It has committed another entry than its leader has at this position (`divergence.rs`). An operator must decide.
     Diverged { at: Position },
@@ -80,7 +80,7 @@ impl Standing {
 }
 
 impl Common {
-    /// The role doesn't matter here: only the replica with the newest log can be elected, and that may be one that isn't fit. A
+    /// The role doesn't matter here: only the replica with the newest log can be elected, and that may be one that isn't able to lead. A
     /// replica that doesn't know of its removal campaigns, too, until a reply tells it.
     fn rights(&self) -> Rights {
         let membership = self.log.membership();
@@ -107,11 +107,11 @@ impl Common {
         self.rights() == Rights::VoteAndCampaign && !self.disk.busy_since.is_some_and(hangs)
     }
 
-    /// Whether this replica can serve as a leader: it votes, has a state machine, and has room on its disk. One that isn't
-    /// fit hands leadership over at once (`transfer.rs`).
+    /// Whether this replica can serve as a leader: it votes, has a state machine, and has room on its disk. A leader that
+    /// isn't able to lead hands leadership over at once (`transfer.rs`).
     ///
     /// Until its removal is committed, it counts as a voter. It may be the only one with that entry (thesis, section 4.2.2).
-    pub(crate) fn is_fit(&self) -> bool {
+    pub(crate) fn is_able_to_lead(&self) -> bool {
         let (id, log) = (self.config.id, &self.log);
         let votes = log.membership().is_voter(id) || log.membership_at(self.committed).is_voter(id);
         votes && !self.config.witness && self.accepting

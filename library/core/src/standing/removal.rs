@@ -11,9 +11,9 @@ use crate::{Member, RaftEvent, ReplicaId};
 impl Member {
     /// Whether this member may be the replica with its id and this data directory. It may also be an earlier replica with
     /// the same id and another data directory.
-    pub fn may_be(&self, incarnation: u64) -> bool {
-        self.incarnation
-            .is_none_or(|bound_to| bound_to == incarnation)
+    pub fn may_be(&self, directory_id: u64) -> bool {
+        self.directory_id
+            .is_none_or(|bound_to| bound_to == directory_id)
     }
 }
 
@@ -23,7 +23,7 @@ impl Common {
         let committed = self.log.memberships_up_to(self.committed);
         let mut own = committed.filter_map(|membership| membership.member(self.config.id));
         if self.standing == Standing::Joining
-            && own.any(|member| member.may_be(self.config.incarnation))
+            && own.any(|member| member.may_be(self.config.directory_id))
         {
             self.standing = Standing::Member;
         }
@@ -32,12 +32,12 @@ impl Common {
     /// Tells a replica that asks for votes that it was removed, if that is committed.
     ///
     /// The message names the data directory: a new replica with the same id must not take it for its own removal.
-    pub(crate) fn tell_if_removed(&mut self, to: ReplicaId, incarnation: u64) {
+    pub(crate) fn tell_if_removed(&mut self, to: ReplicaId, directory_id: u64) {
         if self.standing == Standing::Joining {
             return;
         }
         if let Some(version) = self.removed_by(to) {
-            self.send_to_directory(to, incarnation, Body::Removed(version));
+            self.send_to_directory(to, directory_id, Body::Removed(version));
         }
     }
 

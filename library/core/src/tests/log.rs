@@ -155,11 +155,12 @@ impl Pair {
             3 => {
                 let term = last.term.max(1);
                 let end = last.index + self.random.below(4);
-                let run = (last.index + 1..=end).map(|index| entry(index, term, 9));
-                let run: Vec<Entry> = run.collect();
-                run.iter()
+                let chunk = (last.index + 1..=end).map(|index| entry(index, term, 9));
+                let chunk: Vec<Entry> = chunk.collect();
+                chunk
+                    .iter()
                     .for_each(|entry| self.model.append(entry.clone()));
-                self.log.append_all(run.into());
+                self.log.append_all(chunk.into());
             }
             4 if last.index > base.index => {
                 let index = self.between(base.index + 1, last.index);

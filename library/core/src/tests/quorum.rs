@@ -5,7 +5,7 @@ use super::*;
 use crate::Member;
 
 fn simple(voters: u64) -> Membership {
-    Membership::founders((1..=voters).map(|id| Member::voter(id, "")))
+    Membership::initial((1..=voters).map(|id| Member::voter(id, "")))
 }
 
 /// A simple and slow way to find the greatest value that more than half of the voters have reached.
@@ -31,7 +31,7 @@ fn joint(incoming: &[u64], outgoing: &[u64]) -> Membership {
         next_role: role(incoming, id),
         ..Member::voter(id, "")
     });
-    Membership::founders(members)
+    Membership::initial(members)
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! ```text
 //! group 1 2 3 [leader=1] [term=2] [log=1@1,2@2] [committed=2] [window=..] [window_bytes=..] [message=..] [cache=..]
 //!             [uncommitted=..] [apply=..] [lease=10s] [restarted=yes] [unbound=yes] [witnesses=3,5]
-//!             [asks=10s]       how long founders without data ask whether the group exists; without it they don't
+//!             [asks=10s]       how long initial members without data ask whether the group exists; without it they don't
 //!                              starts replicas with these logs; the leader's first entry is the last of the log
 //! state 2 [term=..] [log=..] [committed=..] [vote=..]    replica 2 starts with this state instead
 //! elect 1 [by 2 3]             1 is elected; only these voters get its messages
@@ -13,7 +13,7 @@
 //! ask 1 "x"                    asks the leader; `answer 1` lets its state machine answer the first question
 //! read 1 r                     transfer 1 [to 2]           compact 1 5                 unreachable 1 2
 //! accepting 1 no               timing 1 10ms 100ms
-//! join 4 [witness=yes] [founders=1,2,3]    starts a new replica without a log, and without members unless it is a founder;
+//! join 4 [witness=yes] [initial_members=1,2,3]    starts a new replica without a log, and without members unless they are given;
 //!                              `join 4 as 107` sets its data directory
 //! lost 5 except 3              only 3 keeps the committed entries from 5 on
 //!

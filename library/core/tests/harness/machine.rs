@@ -143,7 +143,7 @@ impl Machine {
 
     /// Returns the proposer of its present start.
     pub fn proposer(&self) -> u64 {
-        (self.config.id.0 << 16) + ((self.config.incarnation % 256) << 8) + self.starts
+        (self.config.id.0 << 16) + ((self.config.directory_id % 256) << 8) + self.starts
     }
 
     pub fn crash(&mut self) {

@@ -1,9 +1,9 @@
 //! Replicas with a simulated network, disks and clocks, controlled by a script.
 
+mod bootstrap;
 mod checks;
 mod command;
 mod film;
-mod founding;
 mod machine;
 mod parse;
 mod script;

@@ -153,7 +153,7 @@ pub fn altered(mut message: Message, words: &Words<'_>) -> Message {
     }
     message.boot = words.option("start").map_or(message.boot, start);
     set(&mut message.term, "term");
-    set(&mut message.from_incarnation, "incarnation");
-    message.to_incarnation = words.number("meant_for").or(message.to_incarnation);
+    set(&mut message.from_directory_id, "directory_id");
+    message.to_directory_id = words.number("meant_for").or(message.to_directory_id);
     message
 }

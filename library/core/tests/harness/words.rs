@@ -190,7 +190,7 @@ pub fn event(event: &RaftEvent) -> String {
         RaftEvent::Removed => "is removed".into(),
         RaftEvent::Replaced(version) => format!("is replaced in members {version}"),
         RaftEvent::Diverged(at) => format!("has another entry than {at}"),
-        RaftEvent::Outnumbered => "takes a higher start number".into(),
+        RaftEvent::StaleStart => "takes a higher start number".into(),
         RaftEvent::LostEntries(id, at) => format!("notices that {id} has lost entries up to {at}"),
         RaftEvent::Ignored(from, reason) => format!("ignores {from}: {reason:?}"),
         other => format!("{other:?}"),

@@ -4,13 +4,13 @@ use little_raft_core::message::Body;
 use little_raft_core::{Identity, Member, Message, ReplicaId};
 
 /// Returns the identity of a replica at its first start.
-pub fn identity(id: u64, founders: &[Member]) -> Identity {
+pub fn identity(id: u64, initial_members: &[Member]) -> Identity {
     Identity {
         cluster: 9,
         replica: ReplicaId(id),
-        incarnation: 100 + id,
+        directory_id: 100 + id,
         boot: 1,
-        founders: founders.to_vec(),
+        initial_members: initial_members.to_vec(),
     }
 }
 
@@ -20,8 +20,8 @@ pub fn message(from: u64, term: u64, body: Body) -> Message {
         cluster: 9,
         from: ReplicaId(from),
         to: ReplicaId(1),
-        from_incarnation: 100 + from,
-        to_incarnation: None,
+        from_directory_id: 100 + from,
+        to_directory_id: None,
         boot: 1,
         term,
         body,

@@ -40,7 +40,7 @@ impl<M: StateMachine> Builder<M> {
             let found = little_raft_net::ask(at, ASK_TIMEOUT, tls).map_err(unanswered)?;
             if found.cluster != wanted {
                 let found = found.cluster;
-                return Err(StartError::NotLetIn {
+                return Err(StartError::NotAccepted {
                     at: at.into(),
                     reason: format!("it belongs to cluster {found:016x}, not to {wanted:016x}"),
                 });
@@ -60,7 +60,7 @@ impl<M: StateMachine> Builder<M> {
             Err(JoinError::Unanswered(error)) => Err(unanswered(error)),
             Err(JoinError::Refused(reason)) => {
                 let at = at.into();
-                Err(StartError::NotLetIn { at, reason })
+                Err(StartError::NotAccepted { at, reason })
             }
         }
     }

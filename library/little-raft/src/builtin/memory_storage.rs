@@ -3,11 +3,11 @@
 use std::io::{self, Cursor, Write as IoWrite};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft_core::{Base, Entry, Identity, Position, Restored, Runs, Write};
+use little_raft_core::{Base, Chunks, Entry, Identity, Position, Restored, Write};
 
 use crate::error::StorageError;
 use crate::storage::{
-    Founding, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
+    Bootstrap, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
 };
 
 /// Remembers in memory. Clones share what they hold, so that a replica can be started again on a clone of its
@@ -23,7 +23,7 @@ struct Disk {
     hard_state: little_raft_core::HardState,
     base: Base,
     /// The log. Entries at or below the base no longer count.
-    entries: Runs,
+    entries: Chunks,
     snapshots: Vec<(Base, Arc<[u8]>)>,
     full: bool,
     broken: bool,
@@ -51,16 +51,16 @@ impl MemoryStorage {
 }
 
 impl Storage for MemoryStorage {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
         let mut disk = self.disk();
         let identity = disk.identity.get_or_insert_with(|| Identity {
-            cluster: founding.cluster,
-            replica: founding.replica,
-            incarnation: founding.incarnation,
+            cluster: bootstrap.cluster,
+            replica: bootstrap.replica,
+            directory_id: bootstrap.directory_id,
             boot: 0,
-            founders: founding.founders.clone(),
+            initial_members: bootstrap.initial_members.clone(),
         });
-        if identity.cluster != founding.cluster || identity.replica != founding.replica {
+        if identity.cluster != bootstrap.cluster || identity.replica != bootstrap.replica {
             return Err(StorageError::fatal(format!(
                 "this memory belongs to replica {} of another cluster or group; give every replica its own",
                 identity.replica
@@ -110,7 +110,7 @@ impl Disk {
         }
         if let Some(first) = write.entries.first() {
             self.entries.truncate(first.position.index);
-            self.entries.push_run(write.entries.clone());
+            self.entries.push_chunk(write.entries.clone());
         }
     }
 
@@ -120,7 +120,7 @@ impl Disk {
         if is_there {
             self.entries.shrink(0, index);
         } else if base.position != self.base.position {
-            self.entries = Runs::default();
+            self.entries = Chunks::default();
         }
         self.base = base.clone();
     }

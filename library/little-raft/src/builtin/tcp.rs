@@ -50,12 +50,12 @@ impl TcpCluster {
             hello: Hello {
                 cluster: identity.cluster,
                 replica: identity.replica,
-                incarnation: identity.incarnation,
+                directory_id: identity.directory_id,
                 boot: identity.boot,
             },
             peers,
             unmet: BTreeSet::new(),
-            recorded_address: address_of(identity.replica, &identity.founders),
+            recorded_address: address_of(identity.replica, &identity.initial_members),
             address: None,
             max_message_bytes,
         })
@@ -262,9 +262,9 @@ mod tests {
         let identity = Identity {
             cluster: 7,
             replica: ReplicaId(1),
-            incarnation: 1,
+            directory_id: 1,
             boot: 1,
-            founders: members.to_vec(),
+            initial_members: members.to_vec(),
         };
         let mut cluster =
             TcpCluster::bind("127.0.0.1:0", &identity, BTreeMap::new()).expect("a free port");

@@ -14,7 +14,7 @@ use little_raft_wal::{
 
 use crate::error::StorageError;
 use crate::storage::{
-    Arriving, Founding, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space,
+    Arriving, Bootstrap, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space,
     Storage,
 };
 
@@ -80,12 +80,12 @@ impl WalStorage {
 }
 
 impl Storage for WalStorage {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
-        let whose = little_raft_wal::Founding {
-            cluster: founding.cluster,
-            replica: founding.replica,
-            founders: founding.founders.clone(),
-            incarnation: founding.incarnation,
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+        let whose = little_raft_wal::Bootstrap {
+            cluster: bootstrap.cluster,
+            replica: bootstrap.replica,
+            initial_members: bootstrap.initial_members.clone(),
+            directory_id: bootstrap.directory_id,
         };
         let (wal, recovered) = Wal::open(self.disk.clone(), &self.dir, self.options, &whose)?;
         if let Some(torn) = &recovered.torn {
@@ -93,12 +93,12 @@ impl Storage for WalStorage {
         }
         let mut restored: Restored = recovered.restored;
         if restored.base.membership.members.is_empty() {
-            let founders = recovered.identity.founders.iter().cloned();
-            restored.base.membership = Membership::founders(founders);
+            let initial_members = recovered.identity.initial_members.iter().cloned();
+            restored.base.membership = Membership::initial(initial_members);
         }
-        let incarnation = recovered.identity.incarnation;
+        let directory_id = recovered.identity.directory_id;
         let dir = wal.snapshots_dir();
-        let snapshots = SnapshotStore::open(self.disk.clone(), &dir, incarnation)?;
+        let snapshots = SnapshotStore::open(self.disk.clone(), &dir, directory_id)?;
         let (kept, damage) = newest(&snapshots, restored.base.position)?;
         self.open = Some(Open {
             upkeep: Upkeep::new(wal.upkeeper(), self.has_threads).map_err(StorageError::fatal)?,
@@ -327,8 +327,8 @@ impl From<OpenError> for StorageError {
     fn from(error: OpenError) -> Self {
         match error {
             OpenError::Damaged(_) => Self::Damaged(error.to_string().into()),
-            OpenError::OtherFounders { .. } | OpenError::Joined { .. } => {
-                Self::OtherFounders(error.to_string().into())
+            OpenError::OtherInitialMembers { .. } | OpenError::Joined { .. } => {
+                Self::OtherInitialMembers(error.to_string().into())
             }
             _ => Self::fatal(error),
         }

@@ -107,7 +107,7 @@ fn is_in(change: &Change, members: &Membership) -> bool {
         Change::SetRole(id, role) => is(*id, &|it| it.role == Some(*role)),
         Change::SetAddress(id, address) => is(*id, &|it| it.address == *address),
         Change::SetPriority(id, priority) => is(*id, &|it| it.priority == *priority),
-        Change::Bind(id, incarnation) => is(*id, &|it| it.incarnation == Some(*incarnation)),
+        Change::Bind(id, directory_id) => is(*id, &|it| it.directory_id == Some(*directory_id)),
         Change::SetTiming(timing) => members.timing == Some(*timing),
     }
 }

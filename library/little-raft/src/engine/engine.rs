@@ -73,7 +73,7 @@ pub struct Engine<M: StateMachine> {
 
 impl<M: StateMachine> Engine<M> {
     /// Takes in one thing that happened. Any number of inputs may be given before the
-    /// [outputs](Self::take_outputs) are taken: what they have in common is then done once.
+    /// [outputs](Self::take_outputs) are digest_report: what they have in common is then done once.
     pub fn step(&mut self, now: Now, input: EngineInput<M>) {
         let now = self.clock.tick(now);
         match input {
@@ -215,8 +215,8 @@ impl<M: StateMachine> Engine<M> {
         self.compaction.applied(applied.index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
         self.compaction.skipped = applied.skipped;
-        if let Some(taken) = applied.taken {
-            let command = DigestCommand::Taken(self.raft.config().id, taken);
+        if let Some(report) = applied.digest_report {
+            let command = DigestCommand::Report(self.raft.config().id, report);
             self.propose_own(now, EntryKind::Digest, command.to_bytes());
         }
         self.raft.step(now, Input::Applied(applied.index));
@@ -244,7 +244,7 @@ impl<M: StateMachine> Engine<M> {
     fn event(&mut self, now: Now, event: RaftEvent) {
         match event {
             RaftEvent::Matches(_) => self.compare_soon(now),
-            RaftEvent::Ignored(by, reason @ IgnoreReason::RecipientIncarnation) => {
+            RaftEvent::Ignored(by, reason @ IgnoreReason::RecipientDirectoryId) => {
                 let reason = explain(reason).into();
                 self.refused(Refused { by, reason });
             }

@@ -1,4 +1,4 @@
-//! A new replica that asks a member to let it into the group.
+//! A new replica that asks a member to accept itto the group.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub fn may_be_expected(refused: &MembersError) -> bool {
 pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<(), String>> {
     let id = newcomer.id;
     let member = members.iter().find(|member| member.id == id)?;
-    Some(if member.incarnation.is_some() {
+    Some(if member.directory_id.is_some() {
         Err(format!(
             "id {id} belongs to a member with another data directory; take an id that no member has had, or remove that \
              member first"

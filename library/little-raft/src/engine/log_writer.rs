@@ -111,7 +111,7 @@ mod tests {
     use little_raft_core::HardState;
 
     use super::*;
-    use crate::storage::{Founding, LogReader, Opened, SnapshotFiles, Space};
+    use crate::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space};
 
     /// A disk with room or without.
     #[derive(Clone, Default)]
@@ -121,7 +121,7 @@ mod tests {
     }
 
     impl Storage for Narrow {
-        fn open(&mut self, _: &Founding) -> Result<Opened, StorageError> {
+        fn open(&mut self, _: &Bootstrap) -> Result<Opened, StorageError> {
             Err(StorageError::fatal("never opened"))
         }
         fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {

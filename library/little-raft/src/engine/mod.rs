@@ -38,7 +38,7 @@ pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
     Applied, Applier, ApplierConfig, ApplyWork, Batch, Done, Job, SourceWanted,
 };
-pub use machine::digests::{DigestCommand, Taken};
+pub use machine::digests::{DigestCommand, DigestReport};
 pub use machine::replicated::Replicated;
 pub use machine::sessions::{SessionCommand, Sessions};
 pub(crate) use machine::skips::Agreement;
@@ -46,7 +46,7 @@ pub use machine::skips::SkipCommand;
 pub use outputs::EngineOutputs;
 pub use recorded::{Frame, Recorded, Recording, sum};
 pub use snapshots::files::{FileWork, Files, StoredPiece};
-pub use snapshots::pieces::{PieceWriter, Whole};
+pub use snapshots::pieces::{FullSnapshot, PieceWriter};
 pub use snapshots::snapshot_sender::Reading;
 pub use snapshots::source::{Label, PieceReader, Source};
 #[cfg(feature = "wal")]

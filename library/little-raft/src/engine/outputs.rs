@@ -52,7 +52,7 @@ pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
     match *event {
         RaftEvent::Removed => Some(StopReason::Removed),
         RaftEvent::Diverged(at) => Some(GroupLostEntries { at }.into()),
-        RaftEvent::WitnessMismatch => Some(StopReason::Misfit),
+        RaftEvent::WitnessMismatch => Some(StopReason::RoleMismatch),
         _ => None,
     }
 }

@@ -62,22 +62,22 @@ pub(crate) fn engine(election: Duration) -> Engine<Nothing> {
 
 /// With so many entries in its log, all of them applied.
 fn engine_of(election: Duration, applied: u64) -> Engine<Nothing> {
-    let founders: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
+    let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
     let identity = Identity {
         cluster: 1,
         replica: ReplicaId(1),
-        incarnation: 1,
+        directory_id: 1,
         boot: 1,
-        founders: founders.clone(),
+        initial_members: initial_members.clone(),
     };
     let mut config = Config::new(&identity);
-    config.founding_wait = Duration::ZERO;
+    config.bootstrap_wait = Duration::ZERO;
     config.timing = Timing {
         heartbeat: election / 2,
         election,
     };
     let mut restored = Restored::default();
-    restored.base.membership = Membership::founders(founders);
+    restored.base.membership = Membership::initial(initial_members);
     if applied > 0 {
         let entries = (1..=applied).map(|index| entry(Position::new(index, 1)));
         restored.tail = entries.collect();
@@ -359,7 +359,7 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
             ..Stamp::default()
         },
         promise: 0,
-        is_fit: true,
+        is_able_to_lead: true,
         outcome,
     });
     engine.step(now, EngineInput::message(from_2(engine, reply).into()));
@@ -372,7 +372,7 @@ fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) 
         ..Base::default()
     };
     let (sessions, view) = (bytes::Bytes::new(), Vec::new());
-    let source = Source::made(base, 1, Whole { sessions, view });
+    let source = Source::made(base, 1, FullSnapshot { sessions, view });
     let label = source.label().clone();
     engine.take_outputs(now);
     let reading = match before {
@@ -475,7 +475,7 @@ fn a_snapshot_may_overtake_the_applier() {
     }]);
     written.expect("memory takes it");
     let (sessions, view) = (Sessions::default().to_bytes(), Vec::new());
-    let saved = crate::storage::save(&storage, &base, &mut Whole { sessions, view });
+    let saved = crate::storage::save(&storage, &base, &mut FullSnapshot { sessions, view });
     saved.expect("memory takes it");
     let (answer, pending) = Answer::new();
     let waiter = (2, Waiter::Response(answer));
@@ -540,8 +540,8 @@ pub(crate) fn heartbeat() -> Message {
         cluster: 1,
         from: ReplicaId(2),
         to: ReplicaId(1),
-        from_incarnation: 2,
-        to_incarnation: None,
+        from_directory_id: 2,
+        to_directory_id: None,
         boot: 1,
         term: 1,
         body: Body::AppendEntries(AppendEntries {

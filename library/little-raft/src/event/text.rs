@@ -27,7 +27,7 @@ impl Display for Event {
                  proposed until it can",
             ),
             Self::DiskFree => f.write_str("the log can grow again"),
-            Self::Setback(text) => f.write_str(text),
+            Self::Warning(text) => f.write_str(text),
             Self::Stage(stage, time) => write!(f, "{stage:?}: a batch of writes took {time:.1?}"),
             Self::Flushed(time) => write!(f, "has flushed its log in {time:.1?}"),
             Self::RoundTrip(to, time) => write!(f, "{to} has answered after {time:.1?}"),
@@ -98,14 +98,14 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
         RaftEvent::Removed => f.write_str("was removed from the group"),
         RaftEvent::Replaced(version) => write!(
             f,
-            "the group knows this replica by another data directory (members {version}): this one was emptied or replaced; it \
+            "the group knows this replica by another data directory (members {version}): this one was wiped or replaced; it \
              neither votes nor leads until the replica is removed from the group and added anew"
         ),
         RaftEvent::Diverged(at) => write!(
             f,
             "the leader has another entry at {at} than is committed here"
         ),
-        RaftEvent::Outnumbered => f.write_str(
+        RaftEvent::StaleStart => f.write_str(
             "others have heard of a later start of this replica: the clock went back, or a second replica runs with a copy of \
              its data directory; stop that one",
         ),
@@ -135,7 +135,7 @@ fn vote_refused(candidate: ReplicaId, reason: VoteRefusal, f: &mut Formatter<'_>
         }
         VoteRefusal::OldTerm => f.write_str("that one's term is over"),
         VoteRefusal::Voted(other) => write!(f, "it has voted for {other}"),
-        VoteRefusal::NoPart => {
+        VoteRefusal::MayNotVote => {
             f.write_str("the group may know this replica by another data directory")
         }
         other => write!(f, "{other:?}"),
@@ -148,13 +148,13 @@ pub(crate) fn explain(reason: IgnoreReason) -> &'static str {
         IgnoreReason::OtherRecipient => {
             "its messages are for another replica, group or cluster; compare the members' addresses"
         }
-        IgnoreReason::SenderIncarnation => {
-            "its data directory is not the one that the group knows; once emptied or replaced it can't go on: \
+        IgnoreReason::SenderDirectoryId => {
+            "its data directory is not the one that the group knows; once wiped or replaced it can't go on: \
              remove it from the group, move its directory aside and add it anew"
         }
-        IgnoreReason::RecipientIncarnation => {
-            "it knows this replica by another data directory; if this one was emptied or replaced, it can't go on: \
-             remove this replica from the group, move its directory aside and add it anew; if most members were emptied, \
+        IgnoreReason::RecipientDirectoryId => {
+            "it knows this replica by another data directory; if this one was wiped or replaced, it can't go on: \
+             remove this replica from the group, move its directory aside and add it anew; if most members were wiped, \
              that replica may have the only data: stop all, and recover the group from its directory"
         }
         IgnoreReason::FormerBoot => {

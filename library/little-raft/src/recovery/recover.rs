@@ -219,7 +219,8 @@ impl Found {
         let identity = log.identity();
         let mut restored = log.restored().clone();
         if restored.base.membership.members.is_empty() {
-            restored.base.membership = Membership::founders(identity.founders.iter().cloned());
+            restored.base.membership =
+                Membership::initial(identity.initial_members.iter().cloned());
         }
         let snapshot = newest_snapshot(&log.snapshots(), &restored)?;
         let ahead = snapshot
@@ -263,7 +264,7 @@ impl Found {
                 dir: self.dir.clone(),
             }),
             Some(member) => Ok(Member {
-                incarnation: Some(self.log.identity().incarnation),
+                directory_id: Some(self.log.identity().directory_id),
                 role: Some(Role::Voter),
                 next_role: Some(Role::Voter),
                 promote_when_caught_up: false,
@@ -330,7 +331,7 @@ impl Found {
         let cluster = if is_other { drawn } else { !drawn };
         let rewrite = Rewrite {
             cluster,
-            founders: vec![Member {
+            initial_members: vec![Member {
                 priority: own.priority,
                 ..Member::voter(own.id, own.address.clone())
             }],

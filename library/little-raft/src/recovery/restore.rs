@@ -12,7 +12,7 @@ use bytes::Bytes;
 use little_raft_core::{
     Base, EntryKind, HardState, Member, Membership, Position, ReplicaId, Write,
 };
-use little_raft_wal::{Founding, Options, RealDisk, Rewrite, Survivor, Wal};
+use little_raft_wal::{Bootstrap, Options, RealDisk, Rewrite, Survivor, Wal};
 
 use super::recover::entry;
 use crate::engine::Sessions;
@@ -76,7 +76,7 @@ impl Restoration {
     fn base(&self) -> Base {
         Base {
             position: BEGIN,
-            membership: Membership::founders(self.members.iter().cloned()),
+            membership: Membership::initial(self.members.iter().cloned()),
             terms: [BEGIN].into(),
         }
     }
@@ -173,13 +173,13 @@ pub fn restore_group(
 
 /// As if it had been started by those settings, which it is to be started by.
 fn make(dir: &Path, restoration: &Restoration) -> Result<(), RecoverError> {
-    let founding = Founding {
+    let bootstrap = Bootstrap {
         cluster: restoration.former_cluster(),
         replica: restoration.replica,
-        founders: restoration.members.clone(),
-        incarnation: random(),
+        initial_members: restoration.members.clone(),
+        directory_id: random(),
     };
-    let (mut wal, _) = Wal::open(Arc::new(RealDisk), dir, Options::default(), &founding)?;
+    let (mut wal, _) = Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap)?;
     let beginning = restoration.beginning();
     let appended = wal.append(&[&beginning]);
     appended.map_err(|error| RecoverError::Storage(error.into()))?;
@@ -195,7 +195,7 @@ fn rename(dir: PathBuf, restoration: &Restoration) -> Result<u64, RecoverError> 
     let cluster = restoration.cluster();
     found.rewrite(Rewrite {
         cluster,
-        founders: restoration.members.clone(),
+        initial_members: restoration.members.clone(),
         write: restoration.first_entry(),
     })?;
     Ok(cluster)

@@ -1,4 +1,4 @@
-//! A new replica asks this one to let it into the group.
+//! A new replica asks this one to accept itto the group.
 
 use std::time::Instant;
 
@@ -11,8 +11,8 @@ use crate::engine::{
 use crate::state_machine::StateMachine;
 
 impl<M: StateMachine> Runtime<M> {
-    /// Lets a replica in. Blocks until it is a member. The error is for its operator.
-    pub(super) fn let_in(&self, newcomer: &Member) -> Result<(), String> {
+    /// Accepts a new replica. Blocks until it is a member. The error is for its operator.
+    pub(super) fn accept(&self, newcomer: &Member) -> Result<(), String> {
         let (answer, pending) = Answer::new();
         let request = ChangeRequest::to_join(newcomer, answer);
         self.input(EngineInput::ChangeMembers(Box::new(request)));

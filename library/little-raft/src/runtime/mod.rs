@@ -107,7 +107,7 @@ impl<M: StateMachine> Runtime<M> {
         }
         let progress = ApplierProgress {
             applied: applier.shown(),
-            alike: applier.alike(),
+            last_matching_digest: applier.last_matching_digest(),
         };
         let runtime = Arc::new(Self {
             inbox: Queue::new(OUTSIDE),
@@ -217,7 +217,7 @@ impl<M: StateMachine> Deliver for Runtime<M> {
     }
 
     fn join(&self, newcomer: &Member) -> Result<(), String> {
-        self.let_in(newcomer)
+        self.accept(newcomer)
     }
 
     fn call(&self, request: Bytes) -> Option<Bytes> {

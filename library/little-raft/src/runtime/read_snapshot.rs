@@ -20,7 +20,7 @@ impl<M: StateMachine> Runtime<M> {
         let started = self.spawn("raft-read-snapshot", move |runtime| {
             if let Err(error) = runtime.read_pieces(to, source, &wanted) {
                 let text = format!("a snapshot for {to} can't be read: {error}");
-                runtime.observer.setback(text);
+                runtime.observer.warn(text);
                 runtime.has_read(to, Reading::Failed);
             }
             Ok(())

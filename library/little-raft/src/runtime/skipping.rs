@@ -114,7 +114,7 @@ fn wait<M: StateMachine>(
         }
         if reminded.elapsed() >= REMINDER * election {
             reminded = Instant::now();
-            runtime.observer.setback(reminder(entry));
+            runtime.observer.warn(reminder(entry));
         }
         thread::sleep(INTERVAL);
     }

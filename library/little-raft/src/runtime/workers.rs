@@ -11,7 +11,7 @@ use super::stop::{lock, panicked};
 use super::{RecordKeeper, Runtime, SharedCluster, skipping};
 use crate::clock;
 use crate::engine::{
-    Applier, ApplyWork, Done, EngineInput, Files, Job, LogWriter, Reading, Recording, Whole,
+    Applier, ApplyWork, Done, EngineInput, Files, FullSnapshot, Job, LogWriter, Reading, Recording,
 };
 use crate::error::StopReason;
 use crate::event::Event;
@@ -80,7 +80,7 @@ pub(super) fn keep_record<M: StateMachine>(
             if let Err(error) = keep(part) {
                 if !std::mem::replace(&mut has_failed, true) {
                     let text = format!("the record of this replica has gaps: {error}");
-                    runtime.observer.setback(text);
+                    runtime.observer.warn(text);
                 }
             }
         }
@@ -159,7 +159,7 @@ fn report<M: StateMachine>(
     }
     match done.job {
         None => {}
-        Some(Job::Save(base, whole)) => save(runtime, snapshots.clone(), base, whole),
+        Some(Job::Save(base, snapshot)) => save(runtime, snapshots.clone(), base, snapshot),
         Some(Job::Serve(to, source)) => runtime.read_snapshot(to, source),
     }
 }
@@ -169,13 +169,13 @@ fn save<M: StateMachine>(
     runtime: &Arc<Runtime<M>>,
     snapshots: Arc<dyn SnapshotFiles>,
     base: Base,
-    mut whole: Whole<M::Snapshot>,
+    mut snapshot: FullSnapshot<M::Snapshot>,
 ) {
     let started = runtime.spawn("raft-save-snapshot", move |runtime| {
-        let saved = storage::save(&*snapshots, &base, &mut whole);
+        let saved = storage::save(&*snapshots, &base, &mut snapshot);
         if let Err(error) = &saved {
             let at = base.position;
-            runtime.observer.setback(format!(
+            runtime.observer.warn(format!(
                 "no snapshot of the state at {at} was saved; the log grows on: {error}"
             ));
         }
@@ -184,7 +184,7 @@ fn save<M: StateMachine>(
         Ok(())
     });
     if let Err(error) = started {
-        runtime.observer.setback(format!(
+        runtime.observer.warn(format!(
             "no thread for a snapshot; the log grows on: {error}"
         ));
         runtime.inbox.push(EngineInput::SnapshotSaved(None));

@@ -30,7 +30,7 @@ const AFTERWARDS: Duration = Duration::from_millis(300);
 /// Checks a cluster: that messages arrive whole, that sending never waits, and that it ends when it is dropped.
 ///
 /// `connect` gives the cluster of replica 1 and then that of replica 2, which reach each other. Both replicas are of cluster 1, and
-/// the incarnation of each is its id.
+/// the directory id of each is its id.
 ///
 /// ```
 /// use little_raft::builtin::MemoryCluster;
@@ -116,8 +116,8 @@ fn message(to: u64, number: u64, bytes: usize) -> Message {
         cluster: 1,
         from: ReplicaId(from),
         to: ReplicaId(to),
-        from_incarnation: from,
-        to_incarnation: Some(to),
+        from_directory_id: from,
+        to_directory_id: Some(to),
         boot: 1,
         term: 1,
         body: Body::Forward(Forward { number, proposal }),

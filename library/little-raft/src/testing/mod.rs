@@ -9,17 +9,17 @@
 //! testing::storage(|| disk.clone()).expect("it keeps its promises");
 //! ```
 //!
-//! A [`Cable`] cuts a running replica off from its group, so that a test sees what your service does then.
+//! A [`Partition`] cuts a running replica off from its group, so that a test sees what your service does then.
 
-mod cable;
 mod cluster;
+mod partition;
 mod state_machine;
 mod storage;
 
 use thiserror::Error;
 
-pub use cable::Cable;
 pub use cluster::cluster;
+pub use partition::Partition;
 pub use state_machine::state_machine;
 pub use storage::storage;
 

@@ -10,7 +10,7 @@ use little_raft_core::{
 
 use super::{Broken, broken, ensure};
 use crate::error::StorageError;
-use crate::storage::{Founding, Opened, SnapshotFiles, Storage};
+use crate::storage::{Bootstrap, Opened, SnapshotFiles, Storage};
 
 const OPENS: &str = "a storage opens with nothing in it, and again with what it has";
 const BELONGS: &str = "a storage keeps its identity, and opens for no other replica or cluster";
@@ -60,12 +60,12 @@ struct Place<'a> {
     number: u64,
 }
 
-fn founding() -> Founding {
-    Founding {
+fn bootstrap() -> Bootstrap {
+    Bootstrap {
         cluster: 7,
         replica: ReplicaId(1),
-        incarnation: 9,
-        founders: vec![Member::voter(1, "here")],
+        directory_id: 9,
+        initial_members: vec![Member::voter(1, "here")],
     }
 }
 
@@ -84,22 +84,22 @@ fn entry(index: u64, term: u64) -> Entry {
 fn base(index: u64, term: u64) -> Base {
     Base {
         position: Position::new(index, term),
-        membership: Membership::founders([Member::voter(1, "here")]),
+        membership: Membership::initial([Member::voter(1, "here")]),
         terms: vec![Position::new(index, term)],
     }
 }
 
 impl Place<'_> {
-    /// Opens it as the same replica. The new incarnation must not count.
+    /// Opens it as the same replica. The new directory id must not count.
     fn start(&mut self) -> Result<(Box<dyn Storage>, Opened), Broken> {
         let mut storage = (self.open)();
-        let founding = Founding {
-            incarnation: 9 + self.boot,
-            ..founding()
+        let bootstrap = Bootstrap {
+            directory_id: 9 + self.boot,
+            ..bootstrap()
         };
-        let opened = storage.open(&founding).map_err(|it| broken(OPENS, it))?;
+        let opened = storage.open(&bootstrap).map_err(|it| broken(OPENS, it))?;
         let identity = &opened.identity;
-        let is_ours = (identity.cluster, identity.replica, identity.incarnation);
+        let is_ours = (identity.cluster, identity.replica, identity.directory_id);
         let found = || format!("it is {identity:?}");
         ensure(is_ours == (7, ReplicaId(1), 9), BELONGS, found)?;
         let (before, boot) = (self.boot, identity.boot);
@@ -111,13 +111,13 @@ impl Place<'_> {
 
     fn refuses(&mut self) -> Result<(), Broken> {
         let others = [
-            Founding {
+            Bootstrap {
                 cluster: 8,
-                ..founding()
+                ..bootstrap()
             },
-            Founding {
+            Bootstrap {
                 replica: ReplicaId(2),
-                ..founding()
+                ..bootstrap()
             },
         ];
         for other in others {

@@ -64,7 +64,7 @@ impl Group {
                 config.message_bytes_max = 128 << 10;
                 config.cache_bytes_max = 1 << 20;
                 // The straggler starts last.
-                config.founding_wait = Duration::ZERO;
+                config.bootstrap_wait = Duration::ZERO;
             });
         let builder = match id {
             STRAGGLER => builder.listen(self.straggler_listens.clone()),

@@ -84,7 +84,7 @@ pub fn hello(replica: u64) -> Hello {
     Hello {
         cluster: CLUSTER,
         replica: ReplicaId(replica),
-        incarnation: replica * 100,
+        directory_id: replica * 100,
         boot: 1,
     }
 }
@@ -170,8 +170,8 @@ pub fn message(from: u64, to: u64, body: Body) -> Message {
         cluster: CLUSTER,
         from: ReplicaId(from),
         to: ReplicaId(to),
-        from_incarnation: from * 100,
-        to_incarnation: None,
+        from_directory_id: from * 100,
+        to_directory_id: None,
         boot: 1,
         term: 1,
         body,

@@ -33,7 +33,7 @@ impl SnapshotReader {
     pub(super) fn open(
         disk: &dyn Disk,
         path: &Path,
-        incarnation: u64,
+        directory_id: u64,
     ) -> Result<Result<Self, Damage>, SnapshotError> {
         let failed = |error| SnapshotError::io(path, error);
         let damaged = |offset, what: &str| Ok(Err(Damage::new(path, offset, what)));
@@ -69,8 +69,8 @@ impl SnapshotReader {
         let (Ok(recorded), Ok(base)) = (u64::decode(&mut label), Base::from_bytes(label)) else {
             return damaged(HEADER_BYTES as u64, "the header makes no sense");
         };
-        if recorded != incarnation {
-            let (file, given) = (path.to_path_buf(), incarnation);
+        if recorded != directory_id {
+            let (file, given) = (path.to_path_buf(), directory_id);
             return Err(SnapshotError::OtherDirectory {
                 file,
                 recorded,

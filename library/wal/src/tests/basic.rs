@@ -39,7 +39,7 @@ fn the_last_entry_is_remembered_however_little_fits() {
         tail_bytes: 0,
         ..small()
     };
-    let open = || Wal::open(disk.clone(), Path::new(DIR), options, &founding()).expect("opens");
+    let open = || Wal::open(disk.clone(), Path::new(DIR), options, &bootstrap()).expect("opens");
     let (mut wal, _) = open();
     wal.append(&[&write(1, 3, 1)]).expect("appends");
     drop(wal);

@@ -8,7 +8,7 @@ use little_raft_core::{Entry, HardState, Member, Position, ReplicaId, Write};
 
 use super::disk::{Op, TestDisk};
 use super::harness::*;
-use crate::{AppendError, Founding, OpenError, ReadError, Wal};
+use crate::{AppendError, Bootstrap, OpenError, ReadError, Wal};
 
 #[test]
 fn one_append_is_one_write_and_one_flush_also_where_a_segment_begins() {
@@ -295,27 +295,28 @@ fn only_one_has_the_directory_at_a_time() {
 }
 
 #[test]
-fn another_cluster_replica_or_founders_are_refused() {
+fn another_cluster_replica_or_initial_members_are_refused() {
     let disk = Arc::new(TestDisk::default());
     open(&disk).expect("opens");
-    let refused = |founding: &Founding| {
-        let opened = Wal::open(disk.clone(), Path::new(DIR), small(), founding);
+    let refused = |bootstrap: &Bootstrap| {
+        let opened = Wal::open(disk.clone(), Path::new(DIR), small(), bootstrap);
         opened.map(|_| ()).expect_err("is refused")
     };
-    let mut other = founding();
+    let mut other = bootstrap();
     other.cluster = 1;
     let error = refused(&other);
     assert!(matches!(error, OpenError::OtherCluster { .. }), "{error}");
-    other = founding();
+    other = bootstrap();
     other.replica = ReplicaId(1);
     let error = refused(&other);
     assert!(matches!(error, OpenError::OtherReplica { .. }), "{error}");
-    other = founding();
-    other.founders.push(Member::voter(3, "c:3"));
+    other = bootstrap();
+    other.initial_members.push(Member::voter(3, "c:3"));
     let error = refused(&other);
     assert!(error.to_string().contains("1=a:1,2=b:2,3=c:3"), "{error}");
-    other.founders.clear();
-    Wal::open(disk.clone(), Path::new(DIR), small(), &other).expect("no founders contradict none");
+    other.initial_members.clear();
+    Wal::open(disk.clone(), Path::new(DIR), small(), &other)
+        .expect("an empty list contradicts nothing");
 }
 
 #[test]

@@ -9,16 +9,16 @@ use little_raft_core::{
 };
 
 use super::disk::TestDisk;
-use crate::{Founding, OpenError, Options, Recovered, Wal};
+use crate::{Bootstrap, OpenError, Options, Recovered, Wal};
 
 pub(super) const DIR: &str = "data";
 
-pub(super) fn founding() -> Founding {
-    Founding {
+pub(super) fn bootstrap() -> Bootstrap {
+    Bootstrap {
         cluster: 0xc1,
         replica: ReplicaId(2),
-        founders: vec![Member::voter(1, "a:1"), Member::voter(2, "b:2")],
-        incarnation: 0x1234_5678,
+        initial_members: vec![Member::voter(1, "a:1"), Member::voter(2, "b:2")],
+        directory_id: 0x1234_5678,
     }
 }
 
@@ -30,7 +30,7 @@ pub(super) fn small() -> Options {
 }
 
 pub(super) fn open(disk: &Arc<TestDisk>) -> Result<(Wal, Recovered), OpenError> {
-    Wal::open(disk.clone(), Path::new(DIR), small(), &founding())
+    Wal::open(disk.clone(), Path::new(DIR), small(), &bootstrap())
 }
 
 pub(super) fn entry(index: u64, term: u64, payload: &[u8]) -> Entry {
@@ -65,7 +65,7 @@ pub(super) fn write(first: u64, count: u64, term: u64) -> Write {
 pub(super) fn write_with_base(index: u64, term: u64) -> Write {
     let base = Base {
         position: Position::new(index, term),
-        membership: Membership::founders([Member::voter(2, "b:2")]),
+        membership: Membership::initial([Member::voter(2, "b:2")]),
         ..Base::default()
     };
     Write {

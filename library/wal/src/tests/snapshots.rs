@@ -11,14 +11,14 @@ use super::harness::write_with_base;
 use crate::{Disk, SnapshotError, SnapshotStore, SnapshotWriter};
 
 const DIR: &str = "snapshots";
-const INCARNATION: u64 = 0x1234_5678;
+const DIRECTORY_ID: u64 = 0x1234_5678;
 
-fn open(disk: &Arc<TestDisk>, incarnation: u64) -> Result<SnapshotStore, SnapshotError> {
-    SnapshotStore::open(disk.clone(), Path::new(DIR), incarnation)
+fn open(disk: &Arc<TestDisk>, directory_id: u64) -> Result<SnapshotStore, SnapshotError> {
+    SnapshotStore::open(disk.clone(), Path::new(DIR), directory_id)
 }
 
 fn store(disk: &Arc<TestDisk>) -> SnapshotStore {
-    open(disk, INCARNATION).expect("opens")
+    open(disk, DIRECTORY_ID).expect("opens")
 }
 
 fn base(index: u64) -> Base {
@@ -111,7 +111,7 @@ fn rot_of_any_byte_of_the_newest_falls_back_to_the_older() {
         let mut rotten = sound.clone();
         rotten[at] ^= 0x55;
         disk.set_bytes(&path, rotten);
-        let store = match open(&disk, INCARNATION) {
+        let store = match open(&disk, DIRECTORY_ID) {
             Ok(store) => store,
             Err(SnapshotError::NewerFormat { .. }) if (8..12).contains(&at) => continue,
             Err(error) => panic!("byte {at}: {error}"),
@@ -252,16 +252,18 @@ fn a_snapshot_of_another_directory_is_refused_and_kept() {
     for (theirs, ours) in [(20, 10), (10, 20)] {
         let disk = Arc::new(TestDisk::default());
         save(&open(&disk, 0xb).expect("opens"), theirs, &short(theirs)).expect("saves");
-        let stranger = disk.paths().pop().expect("is there");
+        let foreign = disk.paths().pop().expect("is there");
         let store = SnapshotStore::existing(disk.clone(), Path::new(DIR), 0xa);
         save(&store, ours, &short(ours)).expect("saves");
-        let said = open(&disk, 0xa).map(drop).expect_err("one is a stranger");
+        let said = open(&disk, 0xa)
+            .map(drop)
+            .expect_err("one is of another directory");
         let said = said.to_string();
-        for part in [stranger.to_str().expect("ASCII"), "000b,", "000a,"] {
+        for part in [foreign.to_str().expect("ASCII"), "000b,", "000a,"] {
             assert!(said.contains(part), "{part}: {said}");
         }
         assert_eq!(disk.paths().len(), 2, "nothing is thrown away");
-        disk.remove(&stranger).expect("is there");
+        disk.remove(&foreign).expect("is there");
         let newest = open(&disk, 0xa).expect("opens").newest(Position::default());
         let snapshot = newest.expect("is intact").snapshot.expect("is there");
         assert_eq!(snapshot.base().position.index, ours);
@@ -274,7 +276,7 @@ fn a_part_received_in_another_directory_is_not_continued() {
     let (mut writer, _) = arrived(&disk, "a");
     writer.write(b"of a").expect("stores");
     drop(writer);
-    let elsewhere = open(&disk, INCARNATION + 1).expect("opens");
+    let elsewhere = open(&disk, DIRECTORY_ID + 1).expect("opens");
     let writer = elsewhere.receive(&base(20), "a").expect("begins");
     assert_eq!(writer.length(), 0);
 }

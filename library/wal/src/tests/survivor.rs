@@ -12,7 +12,7 @@ use little_raft_core::{
 use super::disk::TestDisk;
 use super::harness::*;
 use crate::plan::{Former, Plan};
-use crate::{Disk, Founding, OpenError, Rewrite, Survivor, Wal};
+use crate::{Bootstrap, Disk, OpenError, Rewrite, Survivor, Wal};
 
 const NEW: u64 = 0xc2;
 
@@ -27,7 +27,7 @@ fn history() -> Vec<Write> {
 
 /// Returns a write as if replica 2 had been elected alone in term 9, and had appended a membership and a command.
 fn alone() -> Write {
-    let payload = Membership::founders([Member::voter(2, "b:2")]).to_bytes();
+    let payload = Membership::initial([Member::voter(2, "b:2")]).to_bytes();
     let entry = Entry {
         position: Position::new(13, 9),
         proposal: 0,
@@ -52,7 +52,7 @@ fn alone() -> Write {
 fn rewrite() -> Rewrite {
     Rewrite {
         cluster: NEW,
-        founders: vec![Member::voter(2, "b:2")],
+        initial_members: vec![Member::voter(2, "b:2")],
         write: alone(),
     }
 }
@@ -97,7 +97,7 @@ fn recover(disk: &Arc<TestDisk>) -> Result<(), OpenError> {
 fn check_recovered(disk: &Arc<TestDisk>, at: &str) {
     let (mut wal, recovered) = open(disk).unwrap_or_else(|error| panic!("{at}: {error}"));
     assert_eq!(recovered.identity.cluster, NEW, "{at}");
-    assert_eq!(recovered.identity.incarnation, founding().incarnation);
+    assert_eq!(recovered.identity.directory_id, bootstrap().directory_id);
     assert_eq!(recovered.restored, after(), "{at}");
     // The log works on, and no write of the recovery is repeated.
     wal.append(&[&write(15, 2, 10)]).expect("appends");
@@ -113,7 +113,7 @@ fn check_whole(disk: &Arc<TestDisk>, at: &str) {
     let image = disk.after_power_cut();
     let (_wal, recovered) = open(&image).unwrap_or_else(|error| panic!("{at}: {error}"));
     let found = (recovered.identity.cluster, recovered.restored);
-    let is_old = found == (founding().cluster, before());
+    let is_old = found == (bootstrap().cluster, before());
     assert!(is_old || found == (NEW, after()), "{at}: {found:?}");
     let again = disk.after_power_cut();
     recover(&again).unwrap_or_else(|error| panic!("{at}: {error}"));
@@ -204,7 +204,7 @@ fn looking_changes_nothing_and_a_running_replica_is_left_alone() {
     disk.take_ops();
     let looked_at = survivor(&disk);
     assert_eq!(*looked_at.restored(), before());
-    assert_eq!(looked_at.identity().cluster, founding().cluster);
+    assert_eq!(looked_at.identity().cluster, bootstrap().cluster);
     assert!(!looked_at.is_recovered() && !looked_at.is_unfinished());
     assert!(looked_at.snapshots().list().expect("none").is_empty());
     let error = open(&disk).map(drop).expect_err("it is looked at");
@@ -228,43 +228,44 @@ fn looking_changes_nothing_and_a_running_replica_is_left_alone() {
 fn after_a_recovery_only_the_old_and_the_new_settings_open_the_directory() {
     let disk = written();
     recover(&disk).expect("it is recovered");
-    let open_as = |founding: &Founding| Wal::open(disk.clone(), Path::new(DIR), small(), founding);
-    let left = Founding {
+    let open_as =
+        |bootstrap: &Bootstrap| Wal::open(disk.clone(), Path::new(DIR), small(), bootstrap);
+    let left = Bootstrap {
         cluster: 0xabcd,
-        founders: vec![Member::voter(2, "b:2")],
-        ..founding()
+        initial_members: vec![Member::voter(2, "b:2")],
+        ..bootstrap()
     };
-    let joined = Founding {
+    let joined = Bootstrap {
         cluster: NEW,
-        founders: Vec::new(),
-        ..founding()
+        initial_members: Vec::new(),
+        ..bootstrap()
     };
-    for fits in [&founding(), &left, &joined] {
+    for fits in [&bootstrap(), &left, &joined] {
         let (_, recovered) = open_as(fits).expect("it is meant");
         assert_eq!(recovered.identity.cluster, NEW);
-        assert_eq!(recovered.identity.founders, left.founders);
+        assert_eq!(recovered.identity.initial_members, left.initial_members);
     }
     let others = [
         (
-            Founding {
+            Bootstrap {
                 replica: ReplicaId(1),
-                ..founding()
+                ..bootstrap()
             },
             "belongs to cluster",
         ),
         (
-            Founding {
+            Bootstrap {
                 cluster: 0xdd,
-                ..founding()
+                ..bootstrap()
             },
             "belongs to cluster 00000000000000c1, not to 00000000000000dd",
         ),
         (
-            Founding {
-                founders: vec![Member::voter(2, "b:2"), Member::voter(3, "c:3")],
-                ..founding()
+            Bootstrap {
+                initial_members: vec![Member::voter(2, "b:2"), Member::voter(3, "c:3")],
+                ..bootstrap()
             },
-            "was founded by 2=b:2 when it was recovered, and by 1=a:1,2=b:2 before, but 2=b:2,3=c:3 was given",
+            "was bootstrapped by 2=b:2 when it was recovered, and by 1=a:1,2=b:2 before, but 2=b:2,3=c:3 was given",
         ),
     ];
     for (other, said) in others {
@@ -355,10 +356,10 @@ fn p59_a_recovery_that_writes_no_entry_is_damage() {
     let identity = survivor(&disk).identity();
     let plan = Plan {
         cluster: NEW,
-        founders: Vec::new(),
+        initial_members: Vec::new(),
         former: Former {
-            cluster: founding().cluster,
-            founders: Vec::new(),
+            cluster: bootstrap().cluster,
+            initial_members: Vec::new(),
         },
         write: Write {
             entries: [].into(),

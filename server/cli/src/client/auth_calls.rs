@@ -17,7 +17,7 @@ pub enum AuthCommand {
     Enable,
     /// Let everybody do everything.
     Disable,
-    /// Print whether only known users are let in.
+    /// Print whether only known users are accepted.
     Status,
 }
 

@@ -94,7 +94,7 @@ impl Stage {
         }
     }
 
-    /// Starts another replica, which asks the group to let it in.
+    /// Starts another replica, which asks the group to accept it.
     pub async fn add(&self) -> Done {
         let Some((asked, members)) = self.who_answers(None).await else {
             return nobody_answers();

@@ -133,8 +133,8 @@ impl Tour {
     /// Starts a new member that only knows this one, and waits until it votes.
     async fn join(&self, which: usize, member: usize) -> Held {
         let asked = &self.stage.clients[member];
-        let emptied = self.stage.replicas().let_join(which, member);
-        emptied.map_err(emptying)?;
+        let wiped = self.stage.replicas().let_join(which, member);
+        wiped.map_err(emptying)?;
         let peer = self.stage.replicas().peer_address(which);
         self.start(which)?;
         self.until("who joined to vote", async || {

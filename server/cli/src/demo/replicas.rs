@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The number of founders: the smallest group that survives the loss of one.
+/// The number of initial members: the smallest group that survives the loss of one.
 pub const COUNT: usize = 3;
 /// The most replicas, including those that join later.
 pub const SEATS: usize = 10;
@@ -230,7 +230,7 @@ impl Replicas {
         self.dir.join(format!("{}.log", name(which)))
     }
 
-    /// Makes a replica ask this running one to let it in at its next start. It begins with an empty directory, and counts
+    /// Makes a replica ask this running one to accept it at its next start. It begins with an empty directory, and counts
     /// as joined for as long as that directory exists.
     ///
     /// # Errors

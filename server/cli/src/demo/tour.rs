@@ -264,7 +264,7 @@ impl Tour {
         text
     }
 
-    /// Reads all keys of the three founders at one revision: a write without an answer may still take effect.
+    /// Reads all keys of the three initial members at one revision: a write without an answer may still take effect.
     async fn read_all(&self) -> Result<Vec<Vec<KeyValue>>, DemoError> {
         let (mut replicas, mut revision) = (Vec::new(), None);
         for client in &self.stage.clients[..COUNT] {
@@ -361,7 +361,7 @@ impl Tour {
             .await
     }
 
-    /// Waits until all three founders name the same leader.
+    /// Waits until all three initial members name the same leader.
     pub(super) async fn all_follow(&self) -> Result<(usize, u64), DemoError> {
         self.until("all three to follow one leader", async || {
             let statuses = self.stage.statuses().await;

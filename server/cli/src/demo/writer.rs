@@ -68,7 +68,7 @@ struct Waiting {
 }
 
 impl Writer {
-    /// Starts to write keys that begin with `prefix`. All founders get an equal share.
+    /// Starts to write keys that begin with `prefix`. All initial members get an equal share.
     pub fn start(clients: &[Client], prefix: &str, pace: Pace) -> Self {
         let shared = Arc::new(Shared {
             clients: clients.to_vec(),

@@ -117,7 +117,7 @@ impl Door {
         }
     }
 
-    /// Returns whether no stranger can have given this host the server's address.
+    /// Returns whether no attacker can have given this host the server's address.
     fn is_own(&self, host: &str) -> bool {
         let mut own = self.own_hosts.iter();
         host.parse::<IpAddr>().is_ok() || own.any(|it| it.eq_ignore_ascii_case(host))

@@ -26,7 +26,7 @@ impl Api {
     fn member(&self, member: &little_raft::members::Member) -> Member {
         let id = member.id.0;
         let attributes = self.reader.attributes();
-        // The name of a founder is known before the founder has published it, as in etcd.
+        // The name of an initial member is known before that member has published it, as in etcd.
         let found = attributes.get(&id).or_else(|| self.known.get(&id));
         let (name, client_ur_ls) = found
             .map(|found| (found.name.clone(), found.client_urls.clone()))
@@ -46,7 +46,7 @@ impl Api {
         }
     }
 
-    /// Returns whether the member has published its name, or is a founder.
+    /// Returns whether the member has published its name, or is an initial member.
     pub(super) fn is_started(&self, id: u64) -> bool {
         let attributes = self.reader.attributes();
         let found = attributes.get(&id).or_else(|| self.known.get(&id));

@@ -108,7 +108,8 @@ pub struct Api {
     pub id: ReplicaId,
     /// The certificates, if the members speak TLS with each other.
     pub peer_tls: Option<Tls>,
-    /// The attributes that are known before members have published them: those of the founders, and of this replica.
+    /// The attributes that are known before members have published them: those of the initial members, and of this
+    /// replica.
     pub known: BTreeMap<u64, MemberAttributes>,
     /// The size of the store in bytes at which writes are refused.
     pub quota_bytes: u64,

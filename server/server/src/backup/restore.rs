@@ -105,7 +105,7 @@ pub struct Restored {
 /// If there is something in the data directory, or it can't be created from this backup with these settings. A failed
 /// restore leaves no data directory.
 pub fn restore(args: &RestoreArgs) -> Result<Restored, RestoreError> {
-    let (own, founders) = args.member.founders()?;
+    let (own, initial_members) = args.member.initial_members()?;
     let default_dir = || args.member.default_data_dir();
     let data_dir = args.data_dir.clone().unwrap_or_else(default_dir);
     let of_file = |source| RestoreError::File {
@@ -116,10 +116,12 @@ pub fn restore(args: &RestoreArgs) -> Result<Restored, RestoreError> {
     let usual = if backup.is_etcds() { None } else { Some(BUMP) };
     let bump = args.bump_revision.or(usual);
     let summary = backup.content.summary;
-    let founders = founders.into_iter().map(|it| (it.id, it.peer_address));
+    let initial_members = initial_members
+        .into_iter()
+        .map(|it| (it.id, it.peer_address));
     let state = format!("{:x}-{:x}", summary.revision, summary.hash);
-    let mut restoration =
-        Restoration::new(own.id, founders, state).cluster_token(&args.member.initial_cluster_token);
+    let mut restoration = Restoration::new(own.id, initial_members, state)
+        .cluster_token(&args.member.initial_cluster_token);
     if let Some(by) = bump {
         restoration = restoration.first_command(bump::raise(by));
     }

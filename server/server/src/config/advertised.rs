@@ -2,12 +2,12 @@
 
 use std::net::{IpAddr, UdpSocket};
 
-use super::Founder;
+use super::InitialMember;
 use super::urls::Url;
 
 /// Returns the URL at which clients reach this server. One that listens on all addresses is reached where its peers reach it
 /// or, if those are all on this machine, at the address from which this machine sends, as in etcd.
-pub(super) fn url(listens: Url<'_>, own: &Founder) -> String {
+pub(super) fn url(listens: Url<'_>, own: &InitialMember) -> String {
     let scheme = if listens.is_tls { "https" } else { "http" };
     let (host, port) = halves(listens.authority);
     if !literal(host).is_some_and(|it| it.is_unspecified()) {
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn nobody_is_told_to_connect_to_all_addresses() {
-        let own = |peer_address: &str| Founder {
+        let own = |peer_address: &str| InitialMember {
             id: replica_id(peer_address),
             name: "default".into(),
             peer_url: format!("http://{peer_address}"),

@@ -15,7 +15,7 @@ pub struct ClientCertificateArgs {
     /// Key of --cert-file: a PEM file.
     #[arg(long, requires = "cert_file")]
     pub key_file: Option<PathBuf>,
-    /// Let in only clients with a certificate that one of these has signed: a PEM file.
+    /// Accept only clients with a certificate that one of these has signed: a PEM file.
     #[arg(long)]
     pub trusted_ca_file: Option<PathBuf>,
     /// Take the common name in a client's certificate for the name of its user, if it sends no token. This needs --trusted-ca-file.
@@ -29,17 +29,17 @@ pub struct ClientCertificateArgs {
         action = ArgAction::Set
     )]
     pub client_cert_auth: bool,
-    /// Let in only clients whose certificate has one of these common names, separated by commas.
+    /// Accept only clients whose certificate has one of these common names, separated by commas.
     #[arg(
         long,
         requires = "trusted_ca_file",
         conflicts_with = "client_cert_allowed_hostname"
     )]
     pub client_cert_allowed_cn: Option<String>,
-    /// Let in only clients whose certificate is for one of these host names or IP addresses, separated by commas.
+    /// Accept only clients whose certificate is for one of these host names or IP addresses, separated by commas.
     #[arg(long, requires = "trusted_ca_file")]
     pub client_cert_allowed_hostname: Option<String>,
-    /// Let in no client whose certificate is in this list of revoked ones: a CRL in a PEM or DER file, read anew for each
+    /// Accept no client whose certificate is in this list of revoked ones: a CRL in a PEM or DER file, read anew for each
     /// client.
     #[arg(long, requires = "trusted_ca_file")]
     pub client_crl_file: Option<PathBuf>,

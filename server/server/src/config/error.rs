@@ -132,7 +132,7 @@ pub enum ConfigError {
         /// The names in --initial-cluster.
         names: String,
     },
-    /// All founders are witnesses.
+    /// All initial members are witnesses.
     #[error(
         "--initial-witnesses names all of --initial-cluster, and nobody could lead; leave two out"
     )]
@@ -145,7 +145,7 @@ pub enum ConfigError {
     },
     /// This replica was started with --witness, but isn't in --initial-witnesses.
     #[error(
-        "--witness, but --initial-witnesses doesn't have {name:?}: name it there on all founders, or leave --witness out"
+        "--witness, but --initial-witnesses doesn't have {name:?}: name it there on all initial members, or leave --witness out"
     )]
     NoWitness {
         /// This replica's name.

@@ -106,22 +106,22 @@ const REFUSED: &[(&str, &str, &str)] = &[
     (
         "discovery",
         "",
-        "there is no discovery; name the founders with --initial-cluster",
+        "there is no discovery; name the initial members with --initial-cluster",
     ),
     (
         "discovery-endpoints",
         "",
-        "there is no discovery; name the founders with --initial-cluster",
+        "there is no discovery; name the initial members with --initial-cluster",
     ),
     (
         "discovery-srv",
         "",
-        "there is no discovery; name the founders with --initial-cluster",
+        "there is no discovery; name the initial members with --initial-cluster",
     ),
     (
         "discovery-token",
         "",
-        "there is no discovery; name the founders with --initial-cluster",
+        "there is no discovery; name the initial members with --initial-cluster",
     ),
     (
         "force-new-cluster",

@@ -16,12 +16,12 @@ fn config(flags: &[&str]) -> Result<Config, ConfigError> {
 #[test]
 fn without_flags_it_is_one_replica_with_etcds_ports() {
     let config = config(&[]).unwrap();
-    assert_eq!(config.founders.len(), 1);
+    assert_eq!(config.initial_members.len(), 1);
     let port = config.client_ports[0].address.to_string();
     assert_eq!(port, "127.0.0.1:2379");
     assert_eq!(config.data_dir, PathBuf::from("default.little-raft"));
     assert_eq!(config.quota_bytes, 2 << 30);
-    assert_eq!(config.id, config.founders[0].id);
+    assert_eq!(config.id, config.initial_members[0].id);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn all_spellings_of_an_address_give_one_id() {
 }
 
 #[test]
-fn the_own_url_may_be_spelled_otherwise_and_the_id_comes_from_the_list_of_founders() {
+fn the_own_url_may_be_spelled_otherwise_and_the_id_comes_from_the_list_of_initial_members() {
     let with = |listed: &str, own: &str| {
         let listed = format!("--initial-cluster=default={listed}");
         config(&[&listed, "--initial-advertise-peer-urls", own])
@@ -119,7 +119,7 @@ fn a_comma_too_many_does_no_harm() {
         "--initial-advertise-peer-urls=http://localhost:2380,",
     ]);
     let config = config.expect("it is right");
-    assert_eq!(config.founders.len(), 2);
+    assert_eq!(config.initial_members.len(), 2);
     assert_eq!(
         config.client_urls,
         ["http://localhost:1", "http://localhost:2"]
@@ -133,19 +133,19 @@ fn who_was_added_and_has_not_started_has_no_name() {
     let flags = ["--name", "d", "--initial-cluster-state", "existing"];
     let peer = ["--initial-advertise-peer-urls", "http://h:4"];
     let config = config(&[&flags[..], &peer, &["--initial-cluster", all]].concat());
-    assert_eq!(config.expect("it is right").founders.len(), 4);
+    assert_eq!(config.expect("it is right").initial_members.len(), 4);
 }
 
 #[test]
-fn witnesses_are_named_by_all_founders_and_only_by_them() {
-    let founders = [
+fn witnesses_are_named_by_all_initial_members_and_only_by_them() {
+    let initial_members = [
         "--initial-cluster",
         "default=http://localhost:2380,b=http://h:1,c=http://h:2",
     ];
-    let with = |flags: &[&str]| config(&[&founders, flags].concat()).unwrap();
+    let with = |flags: &[&str]| config(&[&initial_members, flags].concat()).unwrap();
     let config = with(&["--initial-witnesses", "b, c"]);
-    let is_witness = |it: &Founder| it.is_witness == (it.name != "default");
-    assert!(config.founders.iter().all(is_witness) && !config.is_witness);
+    let is_witness = |it: &InitialMember| it.is_witness == (it.name != "default");
+    assert!(config.initial_members.iter().all(is_witness) && !config.is_witness);
     assert!(with(&["--initial-witnesses", "default", "--witness"]).is_witness);
     // A replica that joins needs no --initial-witnesses.
     assert!(with(&["--initial-cluster-state", "existing", "--witness"]).is_witness);

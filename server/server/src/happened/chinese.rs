@@ -21,7 +21,7 @@ pub fn sentence(event: &Event) -> String {
                 .to_owned()
         }
         Event::DiskFree => "的日志又可以增长了".to_owned(),
-        Event::Setback(text) => format!("遇到了问题：{text}"),
+        Event::Warning(text) => format!("遇到了问题：{text}"),
         Event::Flushed(time) => format!("用了 {time:.1?} 才把日志刷盘"),
         Event::Stopped(reason) => format!("停止运行：{}", stopped(reason)),
         other => other.to_string(),
@@ -69,7 +69,7 @@ fn raft(event: &RaftEvent) -> String {
              直到先把它移出组，再重新加入"
         ),
         RaftEvent::Diverged(at) => format!("在 {at} 处已提交的条目与领导者的不同"),
-        RaftEvent::Outnumbered => "得知其他副本见过它更晚的一次启动：时钟被调回过，或者另一个副本正在使用它的数据目录的拷贝；\
+        RaftEvent::StaleStart => "得知其他副本见过它更晚的一次启动：时钟被调回过，或者另一个副本正在使用它的数据目录的拷贝；\
              请停止那个副本"
             .to_owned(),
         RaftEvent::LostEntries(member, at) => format!(
@@ -111,10 +111,10 @@ fn stepped_down(reason: StepDown) -> String {
 fn ignored(reason: IgnoreReason) -> &'static str {
     match reason {
         IgnoreReason::OtherRecipient => "它的消息是发给另一个副本、组或集群的；请核对各成员的地址",
-        IgnoreReason::SenderIncarnation => {
+        IgnoreReason::SenderDirectoryId => {
             "它的数据目录不是组所记录的那个；目录一旦被清空或替换，它就不能继续：请把它移出组，挪开它的目录，再重新加入"
         }
-        IgnoreReason::RecipientIncarnation => {
+        IgnoreReason::RecipientDirectoryId => {
             "它记录的是这个副本的另一个数据目录；如果现在的目录被清空或替换过，这个副本就不能继续：请把这个副本移出组，\
              挪开它的目录，再重新加入；如果多数成员的目录都被清空了，对方可能有唯一的数据：请全部停止，并从它的目录恢复组"
         }
@@ -131,7 +131,7 @@ fn stopped(reason: &StopReason) -> String {
     match reason {
         StopReason::Requested => "应要求停止".to_owned(),
         StopReason::Removed => "它得知自己被移出了组；如果并非如此，请重新启动它".to_owned(),
-        StopReason::Misfit => {
+        StopReason::RoleMismatch => {
             "组把它记录为见证者，而它启动时带有状态机，或者正好相反：请把它移出组，挪开它的数据目录，再按应有的身份加入"
                 .to_owned()
         }

@@ -41,8 +41,8 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
     ];
     let ignored = [
         IgnoreReason::OtherRecipient,
-        IgnoreReason::SenderIncarnation,
-        IgnoreReason::RecipientIncarnation,
+        IgnoreReason::SenderDirectoryId,
+        IgnoreReason::RecipientDirectoryId,
         IgnoreReason::FormerBoot,
         IgnoreReason::DistantTerm,
     ];
@@ -56,7 +56,7 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         RaftEvent::Removed,
         RaftEvent::Replaced(12),
         RaftEvent::Diverged(AT),
-        RaftEvent::Outnumbered,
+        RaftEvent::StaleStart,
         RaftEvent::LostEntries(OTHER, AT),
         RaftEvent::WitnessMismatch,
     ];
@@ -71,7 +71,7 @@ fn members() -> Membership {
     members[1].next_role = None;
     members[2].role = None;
     members[3].next_role = Some(Role::Learner);
-    Membership::founders(members)
+    Membership::initial(members)
 }
 
 fn told() -> Vec<Event> {
@@ -79,7 +79,7 @@ fn told() -> Vec<Event> {
     let reasons = [
         StopReason::Requested,
         StopReason::Removed,
-        StopReason::Misfit,
+        StopReason::RoleMismatch,
         StopReason::GroupLostEntries(GroupLostEntries { at: AT }),
         StopReason::Storage(text.clone()),
         StopReason::Machine(text.clone()),
@@ -93,7 +93,7 @@ fn told() -> Vec<Event> {
         Event::SnapshotReceived(OTHER, AT),
         Event::DiskFull,
         Event::DiskFree,
-        Event::Setback("a file can't be removed: error 2".to_owned()),
+        Event::Warning("a file can't be removed: error 2".to_owned()),
         Event::Flushed(TIME),
     ];
     all.extend(of_the_algorithm().into_iter().map(Event::Raft));
@@ -136,7 +136,7 @@ fn what_comes_all_the_time_is_not_told() {
         Event::Raft(RaftEvent::Matches(OTHER)),
         Event::Raft(leadership(State::Follower, None)),
         Event::Raft(leadership(State::PreCandidate, None)),
-        Event::Raft(RaftEvent::VoteRefused(OTHER, VoteRefusal::NoPart)),
+        Event::Raft(RaftEvent::VoteRefused(OTHER, VoteRefusal::MayNotVote)),
     ];
     for event in constant {
         assert_eq!(happened(|| 0.0, ReplicaId(1), &event), None, "{event}");

@@ -71,7 +71,7 @@ pub(crate) fn places(message_bytes_max: usize) -> Places {
 
 /// Accepts clients for as long as somebody serves them, under TLS if there are `handshakes`. If there is no free place, a
 /// client waits until another one leaves, or an anonymous one has to.
-pub(crate) fn let_in(
+pub(crate) fn accept(
     port: impl Into<Listener>,
     handshakes: Option<Handshakes>,
     places: Places,
@@ -82,13 +82,13 @@ pub(crate) fn let_in(
     tokio::spawn(async move {
         tokio::select! {
             () = clients.closed() => {}
-            _ = accept(port, handshakes, places, &clients) => {}
+            _ = accept_all(port, handshakes, places, &clients) => {}
         }
     });
     ReceiverStream::new(served)
 }
 
-async fn accept(
+async fn accept_all(
     mut port: Listener,
     handshakes: Option<Arc<Handshakes>>,
     places: Places,
@@ -99,7 +99,7 @@ async fn accept(
         let stream = match port.accept().await {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::debug!(%error, "a client was not let in");
+                tracing::debug!(%error, "a client was not accepted");
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -310,7 +310,7 @@ mod tests {
         let handshakes = Handshakes::new(certificates, vec!["localhost".into()], false);
         let port = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
         let address = port.local_addr().expect("it is bound");
-        let _clients = let_in(port, Some(handshakes.expect("it can be made")), places(100));
+        let _clients = accept(port, Some(handshakes.expect("it can be made")), places(100));
         let mut silent = TcpStream::connect(address).await.expect("it listens");
         let begun = Instant::now();
         assert_eq!(silent.read(&mut [0]).await.expect("it is closed"), 0);

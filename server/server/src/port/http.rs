@@ -195,7 +195,7 @@ mod tests {
     use tokio::time::{pause, timeout};
 
     use super::*;
-    use crate::port::connections::{FIRST_REQUEST_TIMEOUT, let_in, places};
+    use crate::port::connections::{FIRST_REQUEST_TIMEOUT, accept, places};
 
     /// The first bytes of an HTTP/2 connection, with settings that change nothing.
     const HTTP_2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -206,7 +206,7 @@ mod tests {
         let address = port.local_addr().expect("it is bound");
         let mut theirs = TcpStream::connect(address).await.expect("it listens");
         theirs.write_all(bytes).await.expect("it is sent");
-        let client = let_in(port, None, places(100)).next().await;
+        let client = accept(port, None, places(100)).next().await;
         let client = client.expect("somebody came");
         let served = tokio::spawn(serve_client(client, Router::new(), None, <_>::default()));
         let heard = theirs.read_exact(&mut vec![0; heard_bytes]).await;

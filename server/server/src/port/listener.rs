@@ -15,8 +15,8 @@ use tonic::transport::server::TcpIncoming;
 
 use crate::config::Address;
 
-/// Clients that may wait until they are let in; the system may allow fewer. After a restart, all come at once, and one that finds
-/// no room tries again only after a second.
+/// Clients that may wait until they are accepted; the system may allow fewer. After a restart, all come at once, and one that
+/// finds no room tries again only after a second.
 const WAITING_MAX: u32 = 4096;
 /// Time without traffic after which a client is asked whether it is still there.
 pub(crate) const KEEPALIVE: Duration = Duration::from_secs(60);

@@ -118,7 +118,7 @@ impl Handshakes {
         let config = match server_config(&self.certificates) {
             Ok(config) => Arc::new(config),
             Err(error) => {
-                tracing::error!("no client is let in: {error}");
+                tracing::error!("no client is accepted: {error}");
                 return None;
             }
         };
@@ -129,7 +129,7 @@ impl Handshakes {
             Err(_) if !self.warnings.count() => None,
             Err(error) => {
                 let advice = advice(&error);
-                tracing::warn!("the client at {client} is not let in: {error}{advice}");
+                tracing::warn!("the client at {client} is not accepted: {error}{advice}");
                 None
             }
         }
@@ -205,7 +205,7 @@ fn make(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
     write(&files.own, made.cert.pem())
 }
 
-/// Returns what to do about a client that was not let in, as far as that is known.
+/// Returns what to do about a client that was not accepted, as far as that is known.
 fn advice(error: &io::Error) -> &'static str {
     let error = error.get_ref().and_then(|it| it.downcast_ref::<Error>());
     match error {

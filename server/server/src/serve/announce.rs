@@ -61,7 +61,7 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
 }
 
 /// Returns the attributes that the store lacks: those of this replica, and the names of witnesses. A witness can't
-/// publish its own name, so the members that founded the group with it do.
+/// publish its own name, so the members that bootstrapped the group with it do.
 fn missing_attributes(
     api: &Api,
     own: &MemberAttributes,
@@ -102,7 +102,7 @@ fn complain_of_silence(members: &[Member]) {
 
 /// Notes the names that the flags give to members. Only `play` needs them, so a full disk doesn't end the start.
 pub(super) fn note_names(config: &Config) {
-    let others = config.founders.iter().map(|it| (it.id, &*it.name));
+    let others = config.initial_members.iter().map(|it| (it.id, &*it.name));
     let names = others.chain([(config.id, &*config.name)]);
     if let Err(error) = data_dir::note_names(&config.data_dir, names) {
         tracing::warn!(%error, "can't note the names of the members: `play` may show their ids");

@@ -113,7 +113,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::port::connections::{let_in, places};
+    use crate::port::connections::{accept, places};
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -133,7 +133,7 @@ mod tests {
         let port = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
         let address = port.local_addr().expect("it is bound");
         let early = Early::begin();
-        let mut clients = early.answer(let_in(port, None, places(100)));
+        let mut clients = early.answer(accept(port, None, places(100)));
         let mut grpc = TcpStream::connect(address).await.expect("it listens");
         let preface = grpc.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
         preface.expect("it is sent");
@@ -141,11 +141,11 @@ mod tests {
         assert!(page(address, "/livez").await.starts_with("HTTP/1.1 200"));
         assert!(page(address, "/readyz").await.starts_with("HTTP/1.1 503"));
         let waiting = timeout(Duration::from_millis(50), clients.next()).await;
-        assert!(waiting.is_err(), "it was let in early");
+        assert!(waiting.is_err(), "it was accepted early");
 
         drop(early);
         let client = timeout(TIMEOUT, clients.next()).await;
-        let mut client = client.expect("it is let in").expect("the port is open");
+        let mut client = client.expect("it is accepted").expect("the port is open");
         let mut begin = [0; 3];
         let read = client.read_exact(&mut begin).await;
         read.expect("nothing is lost");

@@ -23,11 +23,15 @@ pub(super) fn take_id(config: &mut Config) {
     if members.iter().any(|it| it.id == config.id) {
         return;
     }
-    let Some(own) = config.founders.iter_mut().find(|it| it.id == config.id) else {
+    let Some(own) = config
+        .initial_members
+        .iter_mut()
+        .find(|it| it.id == config.id)
+    else {
         return;
     };
     // A member with a data directory is another replica.
-    let mut expected = members.iter().filter(|it| it.incarnation.is_none());
+    let mut expected = members.iter().filter(|it| it.directory_id.is_none());
     if let Some(member) = expected.find(|it| is_same_place(&it.address, &own.peer_address)) {
         let (id, address) = (member.id, &member.address);
         tracing::info!("this replica is the member {id}, which was added at {address}");
@@ -37,7 +41,10 @@ pub(super) fn take_id(config: &mut Config) {
 }
 
 fn members(config: &Config) -> Vec<Member> {
-    let others = config.founders.iter().filter(|it| it.id != config.id);
+    let others = config
+        .initial_members
+        .iter()
+        .filter(|it| it.id != config.id);
     let addresses = config
         .join_at
         .iter()

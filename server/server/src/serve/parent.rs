@@ -2,11 +2,11 @@
 
 use std::io;
 
-use little_raft::testing::Cable;
+use little_raft::testing::Partition;
 
 /// Ends this process when its parent ends. Even a parent killed with SIGKILL closes its end of the pipe. Nothing
-/// acknowledged is lost, as after SIGKILL. Until then, the parent can pull this replica's cable by a line.
-pub fn obey() -> Cable {
+/// acknowledged is lost, as after SIGKILL. Until then, the parent can cut this replica off by a line.
+pub fn obey() -> Partition {
     // A paused process doesn't notice that the pipe was closed, but the kernel can still end it. Other systems have
     // only the pipe.
     #[cfg(target_os = "linux")]
@@ -14,17 +14,17 @@ pub fn obey() -> Cable {
         use rustix::process::{Signal, set_parent_process_death_signal};
         let _ = set_parent_process_death_signal(Some(Signal::KILL));
     }
-    let cable = Cable::default();
-    let pulled = cable.clone();
+    let partition = Partition::default();
+    let controlled = partition.clone();
     std::thread::spawn(move || {
         for line in io::stdin().lines().map_while(Result::ok) {
             match &line[..] {
-                "cut off" => pulled.pull(),
-                "mend" => pulled.plug_in(),
+                "cut off" => controlled.cut_off(),
+                "mend" => controlled.heal(),
                 _ => {}
             }
         }
         std::process::exit(0);
     });
-    cable
+    partition
 }

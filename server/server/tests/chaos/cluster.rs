@@ -48,10 +48,10 @@ impl Cluster {
             addresses.push(address(place, free_port(), &mut network));
         }
         let entries: Vec<String> = addresses.iter().map(Address::entry).collect();
-        let founders = entries.join(",");
+        let initial_members = entries.join(",");
         let witness = witness.map(|place| addresses[place].name.clone());
         let witness = witness.as_deref();
-        let member = |address| Member::new(address, folder, &founders, "new", witness);
+        let member = |address| Member::new(address, folder, &initial_members, "new", witness);
         let mut members: Vec<Member> = addresses.into_iter().map(member).collect();
         members[..SMALL_DISKS].iter_mut().for_each(Member::mount);
         members.iter_mut().for_each(Member::start);

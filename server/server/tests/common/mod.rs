@@ -213,12 +213,12 @@ impl Server {
             .iter()
             .map(|flags| url(flags, ["--peer-cert-file", "--peer-auto-tls"]))
             .collect();
-        let founders: Vec<String> = peers
+        let initial_members: Vec<String> = peers
             .iter()
             .enumerate()
             .map(|(n, url)| format!("m{n}={url}"))
             .collect();
-        let cluster = founders.join(",");
+        let cluster = initial_members.join(",");
         let program = Path::new(env!("CARGO_BIN_EXE_little-raft"));
         let one = |(n, peer_url): (usize, &String)| {
             let name = format!("m{n}");

@@ -12,10 +12,10 @@ mod progress;
 mod regroup;
 mod renewals;
 mod slow_watchers;
-mod strangers;
 mod survivors;
 mod three;
 mod turns;
+mod unknown_peers;
 mod unread;
 mod watch_elsewhere;
 #[path = "../watches/mod.rs"]

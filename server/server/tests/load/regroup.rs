@@ -15,7 +15,7 @@ const KILLS: usize = 20;
 const CHANGE: Duration = Duration::from_millis(8);
 const JOINING: u32 = 50;
 
-/// Three founders grow to five members, which are then replaced by five others, one by one.
+/// Three initial members grow to five members, which are then replaced by five others, one by one.
 #[test]
 fn a_group_of_five_is_rolled_to_five_new_replicas_under_load() {
     block_on(async {
@@ -42,7 +42,7 @@ fn a_group_of_five_is_rolled_to_five_new_replicas_under_load() {
         three.prove_at(&ledger, &members).await;
         let listed = three.clients[7].members().await.expect("it answers");
         assert_eq!(listed.len(), 5);
-        // They restart without help, although all founders are gone.
+        // They restart without help, although all initial members are gone.
         three.replicas.kill_all();
         for &which in &members {
             three.replicas.start(which).expect("the program starts");

@@ -86,7 +86,7 @@ fn ten_thousand_silent_connections_take_little_memory_and_hold_up_nobody() {
         maximum,
     };
     setrlimit(Resource::Nofile, limit).expect("it is allowed");
-    // The server lets in half as many clients as it may open files.
+    // The server accepts half as many clients as it may open files.
     let places = maximum.map_or(SILENT, |files| files as usize / 2 - 100);
     let server = Server::ours();
     let address = server.client_url.replace("http://", "");

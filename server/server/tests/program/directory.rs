@@ -24,10 +24,10 @@ fn a_port_in_use_leaves_no_directory_and_another_address_is_taken() {
         kept.refused_with(&[]).with(1, &[&address, " in use", flag]);
         assert!(!kept.data().exists(), "{flag}: nothing is left behind");
         let other = format!("http://127.0.0.1:{}", free_port());
-        let founder = format!("default={other}");
+        let initial_member = format!("default={other}");
         kept.0.set_flag("--listen-peer-urls", &other);
         kept.0.set_flag("--initial-advertise-peer-urls", &other);
-        kept.0.set_flag("--initial-cluster", &founder);
+        kept.0.set_flag("--initial-cluster", &initial_member);
         drop(held);
         kept.0.restart();
         soon(&kept.0.client_url, &["put", "key", "x"]);

@@ -209,7 +209,7 @@ fn refused_handshakes_dont_fill_the_log() {
         stream.write_all(b"no TLS!").expect("it is sent");
         drop(std::io::copy(&mut stream, &mut std::io::sink()));
     }
-    let warnings = server.said().matches("is not let in").count();
+    let warnings = server.said().matches("is not accepted").count();
     assert!((1..=120).contains(&warnings), "{warnings}");
 }
 

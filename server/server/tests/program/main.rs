@@ -19,7 +19,6 @@ mod differential;
 mod directory;
 mod documented;
 mod door;
-mod emptied;
 mod etcd_format;
 mod etcd_moves;
 mod flushed;
@@ -60,4 +59,5 @@ mod watch;
 mod watch_command;
 #[path = "../watches/mod.rs"]
 mod watches;
+mod wiped;
 mod witness;

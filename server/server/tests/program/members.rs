@@ -119,7 +119,7 @@ fn a_member_is_added_catches_up_and_is_removed() {
     assert_eq!(listed[1..5], ["started", "four", &peer, &four.client_url]);
     assert_eq!(members(&four.client_url), members(&all), "all say the same");
 
-    // It keeps its identity after a restart, also with the flags of a founder.
+    // It keeps its identity after a restart, also with the flags of an initial member.
     four.kill();
     four.set_flag("--initial-cluster-state", "new");
     four.restart();
@@ -154,7 +154,7 @@ fn a_member_is_added_catches_up_and_is_removed() {
 
 /// As with etcd, whose service units often contain these flags only for the first start.
 #[test]
-fn who_has_begun_goes_on_without_the_flags_it_was_founded_with() {
+fn who_has_begun_goes_on_without_the_flags_it_was_bootstrapped_with() {
     let mut three = Server::three_with(&["--initial-cluster-token", "own"]);
     let all = endpoints(&three[..2].iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
@@ -164,8 +164,8 @@ fn who_has_begun_goes_on_without_the_flags_it_was_founded_with() {
     let before = members(&all);
     let last = &mut three[2];
     last.kill();
-    for founding in ["", "-token"] {
-        last.drop_flag(&format!("--initial-cluster{founding}"));
+    for suffix in ["", "-token"] {
+        last.drop_flag(&format!("--initial-cluster{suffix}"));
     }
     last.drop_flag("--initial-advertise-peer-urls");
     last.restart();
@@ -201,7 +201,7 @@ fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
 }
 
 #[test]
-fn a_founder_that_lost_its_disk_is_replaced_under_its_address() {
+fn an_initial_member_that_lost_its_disk_is_replaced_under_its_address() {
     let mut three = Server::three();
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);

@@ -101,7 +101,7 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
     assert_eq!(code, Some(0));
     assert!(again.contains(&format!("of cluster {new} now")), "{again}");
 
-    // The server restarts with its old flags, which name all founders.
+    // The server restarts with its old flags, which name all initial members.
     three[0].restart();
     for n in 0..30 {
         let (key, value) = (format!("key{n}"), format!("value{n}"));
@@ -151,7 +151,7 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
     three[1].kill();
     three[2].kill();
 
-    // Two servers join: a new one, and an old one whose directory was emptied.
+    // Two servers join: a new one, and an old one whose directory was wiped.
     let url = format!("http://127.0.0.1:{}", free_port());
     soon(&first, &["member", "add", "four", "--peer-urls", &url]);
     let four = Server::joining("four", &url, &format!("m0={peer}"), &[]);

@@ -54,7 +54,7 @@ fn serves(server: &Server, authority: &Authority, client: &Issued) {
 fn who_has_the_right_certificate_is_served_and_everybody_else_hears_why_not() {
     let folder = Folder::new();
     let authority = Authority::new(&folder.0.join("ours"));
-    let stranger = Authority::new(&folder.0.join("theirs"));
+    let foreign = Authority::new(&folder.0.join("theirs"));
     let server = server(&authority.issue("server"), &authority);
     // Whoever says nothing is in nobody's way.
     let address = server.client_url.trim_start_matches("https://");
@@ -73,7 +73,7 @@ fn who_has_the_right_certificate_is_served_and_everybody_else_hears_why_not() {
             "certificate expired",
         ),
         (
-            Some(stranger.issue("client")),
+            Some(foreign.issue("client")),
             "the server's log says why it refuses the certificate in --cert",
             "or add its CA to that file",
         ),
@@ -91,12 +91,12 @@ fn who_has_the_right_certificate_is_served_and_everybody_else_hears_why_not() {
 fn a_client_hears_why_it_cant_trust_the_server() {
     let folder = Folder::new();
     let authority = Authority::new(&folder.0.join("ours"));
-    let stranger = Authority::new(&folder.0.join("theirs"));
+    let foreign = Authority::new(&folder.0.join("theirs"));
     let client = authority.issue("client");
     let own = authority.issue("server");
     let server = server(&own, &authority);
     serves(&server, &authority, &client);
-    let refused = put(&server, &stranger, Some(&client)).expect_err("it is signed by another");
+    let refused = put(&server, &foreign, Some(&client)).expect_err("it is signed by another");
     assert!(refused.contains("name the CA that has signed"), "{refused}");
     authority.issue_until("server", 2020);
     let refused = put(&server, &authority, Some(&client)).expect_err("it has expired");

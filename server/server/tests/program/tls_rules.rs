@@ -67,7 +67,7 @@ impl Site {
         }
     }
 
-    /// Returns whether a port lets in a client that has only this cipher suite.
+    /// Returns whether a port accepts a client that has only this cipher suite.
     fn gets_in(&self, url: &str, own: &Issued, suite: u16) -> bool {
         let read = |path: &Path| certificates(path).expect("it was written");
         let trust = Trust {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use arbtest::arbitrary::{Result, Unstructured};
 use little_raft_core::{HardState, Member, Position, ReplicaId, Write};
 use little_raft_sim::SimDisk;
-use little_raft_wal::{Founding, Options, Rewrite, SnapshotStore, Survivor, Wal};
+use little_raft_wal::{Bootstrap, Options, Rewrite, SnapshotStore, Survivor, Wal};
 
 use crate::memory::within;
 use crate::mutate::{mutate, number_at, put_checksum};
@@ -22,12 +22,12 @@ const OPTIONS: Options = Options {
 const BYTES_A_BYTE: usize = 32;
 const SLACK_BYTES: usize = 4 << 20;
 
-fn founding() -> Founding {
-    Founding {
+fn bootstrap() -> Bootstrap {
+    Bootstrap {
         cluster: 0xc1,
         replica: ReplicaId(2),
-        founders: vec![Member::voter(1, "a:1"), Member::voter(2, "b:2")],
-        incarnation: 0x1234_5678,
+        initial_members: vec![Member::voter(1, "a:1"), Member::voter(2, "b:2")],
+        directory_id: 0x1234_5678,
     }
 }
 
@@ -55,7 +55,7 @@ pub fn run_log(u: &mut Unstructured<'_>) -> Result<()> {
 
 /// Writes a log of a few appends in a few segments.
 fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<Position> {
-    let opened = Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &founding());
+    let opened = Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &bootstrap());
     let (mut wal, _) = opened.expect("an empty disk will do");
     let mut last = Position::default();
     for _ in 0..u.int_in_range(0..=12)? {
@@ -100,7 +100,7 @@ fn recover_group(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: Position) 
     };
     let rewrite = Rewrite {
         cluster: 0xc2,
-        founders: vec![Member::voter(2, "b:2")],
+        initial_members: vec![Member::voter(2, "b:2")],
         write,
     };
     survivor.rewrite(rewrite).expect("there is room");
@@ -110,7 +110,7 @@ fn recover_group(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: Position) 
 /// Opens the log and uses it: reads, appends, and opens it again. If it opened the first time, it must open the second
 /// time. Forged checksums are an exception: the second start may find damage that the first did not look at.
 fn use_log(disk: &Arc<SimDisk>, is_forged: bool) {
-    let open = || Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &founding());
+    let open = || Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &bootstrap());
     let Ok((mut wal, recovered)) = open() else {
         return;
     };

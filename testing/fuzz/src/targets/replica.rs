@@ -9,7 +9,7 @@ use little_raft_core::{
 use crate::values::{body, number, optional, proposal};
 
 const CLUSTER: u64 = 9;
-const INCARNATIONS: u64 = 100;
+const DIRECTORY_IDS: u64 = 100;
 const INPUTS_MAX: usize = 40;
 const TIME_STEP_NS: u64 = 150_000_000;
 
@@ -38,8 +38,8 @@ fn input(u: &mut Unstructured<'_>, replica: &Replica) -> Result<Input> {
                 cluster: CLUSTER,
                 from: ReplicaId(from),
                 to: ReplicaId(1),
-                from_incarnation: INCARNATIONS + from,
-                to_incarnation: optional(u, |_| Ok(INCARNATIONS + 1))?,
+                from_directory_id: DIRECTORY_IDS + from,
+                to_directory_id: optional(u, |_| Ok(DIRECTORY_IDS + 1))?,
                 boot: u.int_in_range(1..=2)?,
                 term: match u.ratio(1, 20)? {
                     true => number(u)?,
@@ -59,18 +59,18 @@ struct Replica {
 
 impl Replica {
     fn new() -> Self {
-        let founders: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
+        let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
         let identity = Identity {
             cluster: CLUSTER,
             replica: ReplicaId(1),
-            incarnation: INCARNATIONS + 1,
+            directory_id: DIRECTORY_IDS + 1,
             boot: 1,
-            founders: founders.clone(),
+            initial_members: initial_members.clone(),
         };
         let restored = Restored {
             base: Base {
                 position: Position::default(),
-                membership: Membership::founders(founders),
+                membership: Membership::initial(initial_members),
                 ..Base::default()
             },
             ..Restored::default()

@@ -123,7 +123,7 @@ fn hello(u: &mut Unstructured<'_>) -> Result<Hello> {
     Ok(Hello {
         cluster: number(u)?,
         replica: ReplicaId(number(u)?),
-        incarnation: number(u)?,
+        directory_id: number(u)?,
         boot: number(u)?,
     })
 }

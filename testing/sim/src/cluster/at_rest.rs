@@ -22,10 +22,10 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         let ours: Vec<_> = ours.map(Either::raft).collect();
         let leaders = ours.iter().filter(|it| it.state() == State::Leader);
         let newest = leaders.max_by_key(|it| it.term())?;
-        // The leader never hears a member whose directory was emptied, whatever its term.
+        // The leader never hears a member whose directory was wiped, whatever its term.
         let is_member = |config: &Config| {
             let member = newest.membership().member(config.id);
-            member.is_some_and(|member| member.may_be(config.incarnation))
+            member.is_some_and(|member| member.may_be(config.directory_id))
         };
         let mut members = ours.iter().filter(|it| is_member(it.config()));
         let is_deposed = members.any(|it| it.term() > newest.term());
@@ -56,7 +56,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Stops replicas that are no members. Nobody tells them if their addition was lost, so the operator stops them.
-    pub(super) fn stop_strangers(&mut self) {
+    pub(super) fn stop_unknown_peers(&mut self) {
         let members = self.members();
         if members.is_empty() || !self.is_unchanging() {
             return;
@@ -112,7 +112,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             return format!("{operations} operations and {changes} changes have not ended");
         }
         if !self.joins.is_empty() {
-            return "a new replica still waits to be let in".into();
+            return "a new replica still waits to be accepted".into();
         }
         if let Some(id) = self.misplaced() {
             return format!("the group has not recorded where replica {id} is");

@@ -37,15 +37,15 @@ pub(super) enum Fault {
     TornChange,
     /// Members are restored from older copies of their directories, last of all.
     OlderCopy,
-    /// A majority is emptied, last of all.
-    EmptiedMajority,
+    /// A majority is wiped, last of all.
+    WipedMajority,
     /// A leader loses its place while it reads from its log.
     LateRead,
     /// A copy of a data directory runs beside the original.
     Twin,
     /// Replicas come back at other addresses.
     Move,
-    /// A new replica asks a member to let it in.
+    /// A new replica asks a member to accept it.
     Join,
 }
 
@@ -77,7 +77,7 @@ impl Fault {
         Self::Forgery,
         Self::TornChange,
         Self::OlderCopy,
-        Self::EmptiedMajority,
+        Self::WipedMajority,
         Self::LateRead,
         Self::Twin,
         Self::Move,
@@ -100,7 +100,7 @@ impl Fault {
     fn has_its_time(self) -> bool {
         matches!(
             self,
-            Self::LateRead | Self::TornChange | Self::OlderCopy | Self::EmptiedMajority
+            Self::LateRead | Self::TornChange | Self::OlderCopy | Self::WipedMajority
         )
     }
 
@@ -117,7 +117,7 @@ impl Fault {
             Self::FailedDisk => "an operation of a disk failed",
             Self::Transfer => "leadership was handed over",
             Self::Members => "members were changed",
-            Self::Wipe => "a disk was to be emptied",
+            Self::Wipe => "a disk was to be wiped",
             Self::Rot => "data was to rot",
             Self::LostMajority => "a majority was to be lost",
             Self::Pause => "a process was paused",
@@ -136,7 +136,7 @@ impl Fault {
             Self::Move => "replicas were to move to other addresses",
             Self::Join => "a new replica was to join by one address",
             Self::LateRead => "a leader lost its place while it read uncommitted entries",
-            Self::EmptiedMajority => "a majority was emptied, and the last copy kept its data",
+            Self::WipedMajority => "a majority was wiped, and the last copy kept its data",
         }
     }
 }

@@ -133,7 +133,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             Fault::LateRead
             | Fault::TornChange
             | Fault::OlderCopy
-            | Fault::EmptiedMajority
+            | Fault::WipedMajority
             | Fault::Loss => {}
         }
     }

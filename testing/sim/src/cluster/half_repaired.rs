@@ -87,7 +87,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn commit_again(&mut self, well: &[u64], when: &str) -> Result<(), Violation> {
         self.pass(3 * SECOND)?;
         if self.shortest_log(well) == 0 {
-            // A founder without data waits for those that don't answer.
+            // An initial member without data waits for those that don't answer.
             self.pass(10 * SECOND)?;
         }
         let before = self.clients.counts.applied;

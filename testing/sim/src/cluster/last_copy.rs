@@ -1,4 +1,4 @@
-//! Losses that no code can make good. A majority is emptied, or members are restored from older copies of their directories.
+//! Losses that no code can make good. A majority is wiped, or members are restored from older copies of their directories.
 //! Writes may be lost then, so the usual checks end here, and this happens last in a run.
 //!
 //! One replica still has everything. It keeps its data, stops serving once it sees that the others differ, and names the
@@ -17,13 +17,13 @@ use crate::report::{Violation, ensure};
 
 /// The time within which the others elect a leader, or the last copy notices that they differ.
 const PATIENCE: u64 = 20 * SECOND;
-/// Longer than a founder without data waits for others that don't answer.
+/// Longer than an initial member without data waits for others that don't answer.
 const LATE: u64 = 12 * SECOND;
 
 impl<M: StateMachine<Response: Debug>> World<'_, M> {
     /// Lets all replicas but one lose something, in some runs.
     pub(super) fn leave_one_copy(&mut self) -> Result<(), Violation> {
-        let kinds = [Fault::OlderCopy, Fault::EmptiedMajority];
+        let kinds = [Fault::OlderCopy, Fault::WipedMajority];
         let kinds = kinds.into_iter().filter(|it| self.faults.allows(*it));
         let kinds: Vec<Fault> = kinds.collect();
         let mut voters = self.members();
@@ -97,24 +97,22 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         self.check_kept(last, &kept)
     }
 
-    /// The emptied founders must not found the group again while the last copy answers them.
+    /// The wiped initial members must not bootstrap the group again while the last copy answers them.
     fn empty_majority(&mut self, voters: Vec<u64>) -> Result<(), Violation> {
         let majority = voters.len() / 2 + 1;
-        let mut emptied = self.in_any_order(voters);
-        let last = emptied.pop().expect("there are three");
-        emptied.retain(|id| !self.seats[id].setup.founding.founders.is_empty());
-        emptied.truncate(majority);
-        if emptied.len() < majority {
+        let mut wiped = self.in_any_order(voters);
+        let last = wiped.pop().expect("there are three");
+        wiped.retain(|id| !self.seats[id].setup.bootstrap.initial_members.is_empty());
+        wiped.truncate(majority);
+        if wiped.len() < majority {
             return Ok(());
         }
-        self.say(format!(
-            "{emptied:?} are emptied, and {last} has everything"
-        ));
+        self.say(format!("{wiped:?} are wiped, and {last} has everything"));
         let kept = self.begin_last_copy(last);
-        for id in &emptied {
-            let incarnation = self.random.next() | 1;
+        for id in &wiped {
+            let directory_id = self.random.next() | 1;
             let seat = self.seats.get_mut(id).expect("it is seated");
-            seat.setup.founding.incarnation = incarnation;
+            seat.setup.bootstrap.directory_id = directory_id;
             self.replace_disk(*id, SimDisk::default());
         }
         let others: Vec<u64> = self
@@ -127,20 +125,20 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         let late = self.random.pick(&[0, SECOND, LATE]);
         self.pass(late)?;
         self.start(last);
-        // Founders ask only founders, and don't wait for ever.
-        let is_founder = !self.seats[&last].setup.founding.founders.is_empty();
-        let is_asked = is_founder && late < LATE;
+        // Initial members ask only each other, and don't wait for ever.
+        let is_initial_member = !self.seats[&last].setup.bootstrap.initial_members.is_empty();
+        let is_asked = is_initial_member && late < LATE;
         let until = self.now + LATE;
         while self.now < until {
             self.pass(20 * MILLI)?;
-            let founder = emptied
-                .iter()
-                .find(|id| is_asked && self.says_to_lead(**id));
-            self.ensure(founder.is_none(), "founded once", || {
-                format!("replica {founder:?} was emptied, and leads though {last} has everything")
+            let initial_member = wiped.iter().find(|id| is_asked && self.says_to_lead(**id));
+            self.ensure(initial_member.is_none(), "bootstrapped once", || {
+                format!(
+                    "replica {initial_member:?} was wiped, and leads though {last} has everything"
+                )
             })?;
         }
-        self.reach(Fault::EmptiedMajority.name());
+        self.reach(Fault::WipedMajority.name());
         self.check_kept(last, &kept)
     }
 

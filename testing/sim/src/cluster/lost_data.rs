@@ -1,4 +1,4 @@
-//! The loss of one replica's data: its disk is emptied (rule 13), or a file is damaged (rule 3). The operator replaces
+//! The loss of one replica's data: its disk is wiped (rule 13), or a file is damaged (rule 3). The operator replaces
 //! the replica by a new one. Until then no other replica loses data, and no other member is removed.
 
 use std::ffi::OsStr;
@@ -72,16 +72,16 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         if !self.can_be_spared(id) {
             return;
         }
-        self.reach("a disk was emptied");
+        self.reach("a disk was wiped");
         self.end(id);
-        let incarnation = self.random.next() | 1;
+        let directory_id = self.random.next() | 1;
         let seat = self.seats.get_mut(&id).expect("it is seated");
         seat.disk = SimDisk::default();
         seat.durable.forget();
-        seat.setup.founding.incarnation = incarnation;
-        if seat.setup.founding.founders.len() == 1 {
-            // The only founder of a group would found it again. So it is started as a new member.
-            seat.setup.founding.founders.clear();
+        seat.setup.bootstrap.directory_id = directory_id;
+        if seat.setup.bootstrap.initial_members.len() == 1 {
+            // The only initial member of a group would bootstrap it again. So it is started as a new member.
+            seat.setup.bootstrap.initial_members.clear();
         }
         self.checks.lose(id);
         self.data_loss = Some(DataLoss::Lost(id));
@@ -208,7 +208,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
 /// lead.
 fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
     let member = |id: &u64| settled.member(ReplicaId(*id));
-    let is_bound = |id: &u64| member(id).is_some_and(|it| it.incarnation.is_some());
+    let is_bound = |id: &u64| member(id).is_some_and(|it| it.directory_id.is_some());
     let mut others = settled.voters().filter(|other| other.0 != id);
     settled.voters().count() >= VOTERS_MIN
         && others.any(|other| settled.may_lead(other))

@@ -34,7 +34,7 @@ struct Home {
     known: Addresses,
 }
 
-/// A replica that has asked a member to let it in, and hasn't started yet.
+/// A replica that has asked a member to accept it, and hasn't started yet.
 pub(super) struct Joining {
     id: u64,
     asked: u64,
@@ -269,7 +269,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Lets a new replica ask this one to let it in. It starts once it is a member.
+    /// Lets a new replica ask this one to accept it. It starts once it is a member.
     pub(super) fn join_at(&mut self, asked: u64) {
         let members = self.members();
         if self.data_loss.is_some() || !members.contains(&asked) || members.len() >= 6 {
@@ -291,7 +291,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         self.give(asked, EngineInput::ChangeMembers(Box::new(request)));
     }
 
-    /// Starts the replicas that were let in. Whoever got no clear answer asks again, as an operator would.
+    /// Starts the replicas that were accepted. Whoever got no clear answer asks again, as an operator would.
     pub(super) fn look_at_joins(&mut self) {
         let all = std::mem::take(&mut self.joins).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|it| it.pending.is_ready());
@@ -299,17 +299,17 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         for Joining { id, asked, pending } in ended {
             self.last_change = self.now;
             match pending.wait() {
-                Ok(_) => self.let_in(id),
+                Ok(_) => self.accept(id),
                 Err(error) if may_be_expected(&error) && self.is_expected(id, asked) => {
                     self.reach("a replica that asked again was expected");
-                    self.let_in(id);
+                    self.accept(id);
                 }
                 Err(_) => self.ask_again(id),
             }
         }
     }
 
-    fn let_in(&mut self, id: u64) {
+    fn accept(&mut self, id: u64) {
         self.reach("a replica joined by one address");
         self.at(MILLI, Due::Start(id));
     }

@@ -39,7 +39,7 @@ const REACHED: &[&str] = &[
     "two replicas swapped their addresses",
     "all replicas but one moved at once",
     "a session was forgotten",
-    "a disk was emptied",
+    "a disk was wiped",
     "damage was found",
     "a lost replica was replaced",
     "a majority was lost",

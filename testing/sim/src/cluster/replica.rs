@@ -12,13 +12,13 @@ use little_raft::builtin::WalStorage;
 use little_raft::cluster::Message;
 use little_raft::engine::{
     Applier, ApplierConfig, ApplyWork, Begun, Engine, EngineConfig, EngineInput, FileWork, Files,
-    Job, Label, LogWork, LogWriter, Opening, PieceReader, ReadTask, Reading, Recording, Source,
-    StoredPiece, Whole, save,
+    FullSnapshot, Job, Label, LogWork, LogWriter, Opening, PieceReader, ReadTask, Reading,
+    Recording, Source, StoredPiece, save,
 };
 use little_raft::error::StopReason;
 use little_raft::record::player::Player;
 use little_raft::status::State;
-use little_raft::storage::{Base, Founding, SnapshotFiles, Write};
+use little_raft::storage::{Base, Bootstrap, SnapshotFiles, Write};
 use little_raft::{ReplicaId, StateMachine};
 use little_raft_core::message::SnapshotOutcome;
 use little_raft_core::{Config, Entry, Input, Now};
@@ -44,7 +44,7 @@ pub(super) enum Part {
 /// The settings of a replica.
 #[derive(Clone, Debug)]
 pub(super) struct Setup {
-    pub(super) founding: Founding,
+    pub(super) bootstrap: Bootstrap,
     pub(super) is_witness: bool,
     /// Whether its record is kept.
     pub(super) is_recorded: bool,
@@ -80,7 +80,7 @@ pub(super) struct Replica<M: StateMachine> {
     /// The follower for which the next read takes so long.
     is_late_for: Option<ReplicaId>,
     to_apply: VecDeque<ApplyWork<M>>,
-    saving: Option<(Base, Whole<M::Snapshot>)>,
+    saving: Option<(Base, FullSnapshot<M::Snapshot>)>,
     /// The snapshots that are sent to followers.
     readers: Vec<(ReplicaId, Reader)>,
     /// The sender of the newest piece of a snapshot.
@@ -164,7 +164,7 @@ impl<M: StateMachine> Replica<M> {
             storage: storage.without_threads(),
             durable: durable.clone(),
         };
-        let opening = Opening::open(Box::new(storage), &setup.founding, machine, now)
+        let opening = Opening::open(Box::new(storage), &setup.bootstrap, machine, now)
             .map_err(|error| error.to_string())?;
         let config = config(Config::new(opening.identity()));
         let begun = opening.begin(config, setup.engine, setup.applier, now);
@@ -176,7 +176,7 @@ impl<M: StateMachine> Replica<M> {
             snapshots,
         } = begun.map_err(|error| error.to_string())?;
         // To play it costs as much as the algorithm does, so not all have one.
-        if setup.is_recorded || setup.founding.replica.0.is_multiple_of(3) {
+        if setup.is_recorded || setup.bootstrap.replica.0.is_multiple_of(3) {
             engine.record(now);
         }
         Ok(Self {
@@ -442,7 +442,7 @@ impl<M: StateMachine> Replica<M> {
         }
         match done.job {
             None => {}
-            Some(Job::Save(base, whole)) => self.saving = Some((base, whole)),
+            Some(Job::Save(base, snapshot)) => self.saving = Some((base, snapshot)),
             Some(Job::Serve(to, source)) => {
                 let found = self.open(to, source).unwrap_or(Reading::Failed);
                 self.give(EngineInput::Reading(to, found));
@@ -468,8 +468,8 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn run_saver(&mut self) {
-        if let Some((base, mut whole)) = self.saving.take() {
-            let saved = save(&*self.snapshots, &base, &mut whole);
+        if let Some((base, mut snapshot)) = self.saving.take() {
+            let saved = save(&*self.snapshots, &base, &mut snapshot);
             self.give(EngineInput::SnapshotSaved(saved.is_ok().then_some(base)));
         }
     }

@@ -23,7 +23,7 @@ use crate::report::{Report, text_of};
 /// How a seed is run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The fewest and the most founders. If this is `None`, each seed draws between one and seven.
+    /// The fewest and the most initial members. If this is `None`, each seed draws between one and seven.
     pub replicas: Option<(u64, u64)>,
     /// The kinds of faults. Each seed draws its own mix.
     pub faults: Faults,
@@ -120,7 +120,7 @@ impl<'a, M: StateMachine<Response: Debug>> Simulation<'a, M> {
     pub fn run(&mut self, seed: u64) -> Report {
         let mut world = World::new(seed, &self.options, &*self.make, &mut *self.workload);
         world.finder.clone_from(&self.finder);
-        let replicas = world.founders.len() as u64;
+        let replicas = world.initial_members.len() as u64;
         let ended = catch_unwind(AssertUnwindSafe(|| {
             world.run(self.options.rough_ms * MILLI)
         }));

@@ -11,7 +11,7 @@ use little_raft::error::StopReason;
 use little_raft::members::Member;
 use little_raft::record::playback::{self, Record};
 use little_raft::status::State;
-use little_raft::storage::Founding;
+use little_raft::storage::Bootstrap;
 use little_raft::{ReplicaId, StateMachine, Timing};
 use little_raft_core::{Entry, Input, Leases, Now};
 
@@ -117,7 +117,7 @@ pub(super) struct World<'a, M: StateMachine<Response: Debug>> {
     pub(super) make: &'a dyn Fn(&SimDisk) -> io::Result<M>,
     pub(super) workload: &'a mut dyn FnMut(&mut Random) -> Vec<u8>,
     pub(super) seats: BTreeMap<u64, Seat<M>>,
-    pub(super) founders: Vec<Member>,
+    pub(super) initial_members: Vec<Member>,
     /// The identity of the cluster that new replicas join.
     pub(super) cluster: u64,
     pub(super) faults: Faults,
@@ -188,14 +188,14 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         // Witnesses have a random source of their own, so that other runs stay the same without them.
         let mut other = Random::new(seed ^ WITNESSES_SEED);
         let mut witnesses = other.chance(250).then_some(other);
-        let founders = founders(replicas, witnesses.as_mut());
+        let initial_members = initial_members(replicas, witnesses.as_mut());
         let environment = Environment::draw(&mut Random::new(seed ^ ENVIRONMENT_SEED));
         let mut faults = options.faults.some(&mut Random::new(!seed));
         if environment.is_symmetric {
             faults.0.retain(|it| *it == Fault::AllLosePower);
         }
         let mut world = Self {
-            cluster: cluster_id("simulated", &founders),
+            cluster: cluster_id("simulated", &initial_members),
             now: 0,
             count: 0,
             due: BTreeMap::new(),
@@ -203,7 +203,7 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
             make,
             workload,
             seats: BTreeMap::new(),
-            founders,
+            initial_members,
             faults,
             environment,
             cut: BTreeSet::new(),
@@ -238,9 +238,9 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
             reached: BTreeMap::new(),
         };
         for id in 1..=replicas {
-            let founders = world.founders.clone();
-            let is_witness = founders[id as usize - 1].witness;
-            world.seat(id, founders, is_witness);
+            let initial_members = world.initial_members.clone();
+            let is_witness = initial_members[id as usize - 1].witness;
+            world.seat(id, initial_members, is_witness);
         }
         world
     }
@@ -291,7 +291,7 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
     fn settle(&mut self) -> Result<(), Violation> {
         let until = self.now + RECOVERY_NANOS;
         while !self.is_settled() {
-            self.stop_strangers();
+            self.stop_unknown_peers();
             if self.now > until {
                 let unsettled = self.unsettled();
                 self.violate(
@@ -395,18 +395,18 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         self.due.insert((self.now + after, self.count), due);
     }
 
-    pub(super) fn seat(&mut self, id: u64, founders: Vec<Member>, is_witness: bool) {
+    pub(super) fn seat(&mut self, id: u64, initial_members: Vec<Member>, is_witness: bool) {
         let random = &mut self.random;
-        let incarnation = random.next() | 1;
-        let mut sizes = Random::new(!incarnation);
-        let founding = Founding {
+        let directory_id = random.next() | 1;
+        let mut sizes = Random::new(!directory_id);
+        let bootstrap = Bootstrap {
             cluster: self.cluster,
             replica: ReplicaId(id),
-            incarnation,
-            founders,
+            directory_id,
+            initial_members,
         };
         let setup = Setup {
-            founding,
+            bootstrap,
             is_witness,
             is_recorded: self.is_recorded,
             engine: EngineConfig {
@@ -435,7 +435,7 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         };
         let seat = Seat {
             disk: SimDisk::default(),
-            durable: self.checks.seat(id, incarnation, is_witness),
+            durable: self.checks.seat(id, directory_id, is_witness),
             setup,
             running: None,
             start: 0,
@@ -753,8 +753,8 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
     }
 }
 
-/// Returns the founders. At most half of them are witnesses.
-fn founders(replicas: u64, witnesses: Option<&mut Random>) -> Vec<Member> {
+/// Returns the initial members. At most half of them are witnesses.
+fn initial_members(replicas: u64, witnesses: Option<&mut Random>) -> Vec<Member> {
     let count = witnesses.map_or(0, |random| {
         random.between(replicas.min(2) - 1, replicas / 2)
     });

@@ -23,7 +23,7 @@ impl Member {
     pub fn start(program: &str, parent: &Path, name: &str, peer: &str, others: &str) -> Self {
         let dir = parent.join(format!("large-{}-{name}", std::process::id()));
         let client = free_url();
-        let (state, founders) = match others {
+        let (state, initial_members) = match others {
             "" => ("new", format!("{name}={peer}")),
             others => ("existing", format!("{others},{name}={peer}")),
         };
@@ -35,7 +35,7 @@ impl Member {
             ("--advertise-client-urls", &client),
             ("--listen-peer-urls", peer),
             ("--initial-advertise-peer-urls", peer),
-            ("--initial-cluster", &founders),
+            ("--initial-cluster", &initial_members),
             ("--initial-cluster-state", state),
             ("--quota-backend-bytes", "68719476736"),
             ("--log-level", "error"),

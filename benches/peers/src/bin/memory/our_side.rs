@@ -3,10 +3,10 @@
 use std::io::{self, Read};
 use std::time::Duration;
 
-use little_raft::{Bytes, Entry, Replica, StateMachine};
 use little_raft::builtin::MemoryCluster;
-use little_raft::status::State;
 use little_raft::builtin::MemoryStorage;
+use little_raft::status::State;
+use little_raft::{Bytes, Entry, Replica, StateMachine};
 
 use crate::Client;
 

@@ -29,7 +29,7 @@ impl Cluster {
             .iter()
             .enumerate()
             .map(|(at, url)| format!("m{at}={url}"));
-        let founders = named.collect::<Vec<_>>().join(",");
+        let initial_members = named.collect::<Vec<_>>().join(",");
         let processes = (0..MEMBERS).map(|at| {
             Command::new(program)
                 .args(first)
@@ -39,7 +39,7 @@ impl Cluster {
                 .args(["--advertise-client-urls", &clients[at]])
                 .args(["--listen-peer-urls", &peers[at]])
                 .args(["--initial-advertise-peer-urls", &peers[at]])
-                .args(["--initial-cluster", &founders])
+                .args(["--initial-cluster", &initial_members])
                 .args(["--initial-cluster-state", "new", "--log-level", "error"])
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use little_raft_core::{Apply, Base, Entry as LogEntry, Position, Question, ReplicaId};
 
-use crate::engine::machine::digests::Taken;
+use crate::engine::machine::digests::DigestReport;
 use crate::engine::machine::replicated::Replicated;
-use crate::engine::snapshots::pieces::Whole;
+use crate::engine::snapshots::pieces::FullSnapshot;
 use crate::engine::snapshots::source::Source;
 use crate::engine::waiting::outcome::Waiter;
 use crate::engine::waiting::reads::ReadTask;
@@ -122,7 +122,7 @@ pub struct Applied {
     /// The free space where the log is, in bytes, if that is known.
     pub free_bytes: Option<u64>,
     /// A digest of the state that the others are to be told.
-    pub taken: Option<Taken>,
+    pub digest_report: Option<DigestReport>,
     /// Whether the replicas have anything to compare.
     pub is_comparison_due: bool,
     /// When the state machine wants to be woken, in the group's time.
@@ -159,7 +159,7 @@ pub struct Done<M: StateMachine> {
 /// Something that takes long, and needs only a view of the state.
 pub enum Job<V> {
     /// Write a snapshot of the state at this base to storage.
-    Save(Base, Whole<V>),
+    Save(Base, FullSnapshot<V>),
     /// Stream a snapshot to a follower.
     Serve(ReplicaId, Source<V>),
 }
@@ -235,7 +235,7 @@ impl<M: StateMachine> Applier<M> {
             ApplyWork::Source(wanted) => match self.source(wanted) {
                 Ok(source) => done.job = Some(Job::Serve(wanted.to, source)),
                 Err(error) => {
-                    self.setback(format!(
+                    self.warn(format!(
                         "no snapshot could be made for {}: {error}",
                         wanted.to
                     ));
@@ -292,8 +292,8 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// The last index at which a majority had the same digest as this replica, kept up to date. Zero means none.
-    pub fn alike(&self) -> Arc<AtomicU64> {
-        self.state.alike()
+    pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
+        self.state.last_matching_digest()
     }
 
     /// The position of the last applied entry.
@@ -361,7 +361,7 @@ impl<M: StateMachine> Applier<M> {
             bytes: self.since_bytes - before,
             durable: self.durable_if_due(),
             free_bytes: self.reader.free_bytes(),
-            taken: self.state.newly_taken(),
+            digest_report: self.state.take_digest_report(),
             is_comparison_due: self.state.is_comparison_due(),
             wake_at: self.state.machine.wake_at(),
             skipped: self.state.last_skipped(),
@@ -415,7 +415,7 @@ impl<M: StateMachine> Applier<M> {
             bytes: 0,
             durable: None,
             free_bytes: self.reader.free_bytes(),
-            taken: None,
+            digest_report: None,
             is_comparison_due: self.state.is_comparison_due(),
             wake_at: self.state.machine.wake_at(),
             skipped: self.state.last_skipped(),
@@ -432,7 +432,7 @@ impl<M: StateMachine> Applier<M> {
                 Ok(source) => return Ok(source),
                 Err(error) => {
                     let at = base.position;
-                    self.setback(format!(
+                    self.warn(format!(
                         "the snapshot of the state at {at} can't be read: {error}"
                     ));
                 }
@@ -442,9 +442,9 @@ impl<M: StateMachine> Applier<M> {
         Ok(Source::made(self.state.base(), wanted.number, view))
     }
 
-    fn setback(&self, text: String) {
+    fn warn(&self, text: String) {
         if let Some(observer) = &self.observer {
-            observer.setback(text);
+            observer.warn(text);
         }
     }
 
@@ -465,7 +465,7 @@ impl<M: StateMachine> Applier<M> {
         self.covered = durable;
         if self.received.take_if(|at| *at <= durable).is_some() {
             if let Err(error) = self.snapshots.remove_to(durable) {
-                self.setback(format!(
+                self.warn(format!(
                     "a received snapshot is of no more use, and can't be removed: {error}"
                 ));
             }
@@ -495,13 +495,13 @@ impl<M: StateMachine> Applier<M> {
         (self.since_count, self.since_bytes) = (0, 0);
         self.covered = self.state.position().index;
         match self.state.snapshot() {
-            Ok(whole) => {
+            Ok(snapshot) => {
                 self.saving = true;
-                Some(Job::Save(self.state.base(), whole))
+                Some(Job::Save(self.state.base(), snapshot))
             }
             Err(error) => {
                 let at = self.state.position();
-                self.setback(format!(
+                self.warn(format!(
                     "no snapshot of the state at {at} could be taken; the log grows on: {error}"
                 ));
                 self.refuse_snapshots();

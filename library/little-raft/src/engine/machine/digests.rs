@@ -15,13 +15,13 @@ use little_raft_core::{Membership, ReplicaId, codec_enum, codec_struct};
 pub enum DigestCommand {
     /// Take a digest of the state as it is at this entry.
     Take,
-    /// A replica has found this.
-    Taken(ReplicaId, Taken),
+    /// A replica reports its digest.
+    Report(ReplicaId, DigestReport),
 }
 
-/// A digest of a state.
+/// The digest of a replica's state at one index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct DigestReport {
     /// The index of the state.
     pub index: u64,
     /// The digest.
@@ -29,11 +29,11 @@ pub struct Taken {
 }
 
 codec_enum! {
-    DigestCommand as "digest command" { Take = 0, Taken(replica, taken) = 1 }
+    DigestCommand as "digest command" { Take = 0, Report(replica, report) = 1 }
 }
 
 codec_struct! {
-    Taken { index, digest }
+    DigestReport { index, digest }
 }
 
 /// How often an unchanged state is compared until a majority agrees on it. Reports may be lost, and members may be down.
@@ -45,17 +45,17 @@ const ATTEMPTS: u32 = 3;
 pub struct Digests {
     /// How many more times the present state is to be compared.
     attempts_left: u32,
-    /// Ours.
-    ours: Option<Taken>,
+    /// This replica's digest.
+    ours: Option<DigestReport>,
     /// The digests that all replicas have reported for that index.
-    said: BTreeMap<ReplicaId, u64>,
-    alike: Arc<AtomicU64>,
+    reported: BTreeMap<ReplicaId, u64>,
+    last_matching_digest: Arc<AtomicU64>,
 }
 
 impl Digests {
     /// The last index at which a majority had our digest, kept up to date; zero for none.
-    pub fn alike(&self) -> Arc<AtomicU64> {
-        self.alike.clone()
+    pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
+        self.last_matching_digest.clone()
     }
 
     /// Something but digests was applied.
@@ -68,8 +68,8 @@ impl Digests {
         self.attempts_left > 0
     }
 
-    /// Ours was taken.
-    pub fn take(&mut self, ours: Taken) {
+    /// Notes that this replica has taken a digest.
+    pub fn take(&mut self, ours: DigestReport) {
         self.forget();
         self.attempts_left = self.attempts_left.saturating_sub(1);
         self.ours = Some(ours);
@@ -78,18 +78,25 @@ impl Digests {
     /// The state has become another one by other means.
     pub fn forget(&mut self) {
         self.ours = None;
-        self.said.clear();
+        self.reported.clear();
     }
 
-    /// Another replica's, or ours, has come. Whether a majority of these voters has a digest that is not ours.
-    pub fn has_differed(&mut self, by: ReplicaId, theirs: Taken, voters: &Membership) -> bool {
+    /// Counts the report of any replica. Returns whether a majority of these voters has another digest than this
+    /// replica.
+    pub fn has_differed(
+        &mut self,
+        by: ReplicaId,
+        theirs: DigestReport,
+        voters: &Membership,
+    ) -> bool {
         let Some(ours) = self.ours.filter(|ours| ours.index == theirs.index) else {
             return false;
         };
-        self.said.insert(by, theirs.digest);
-        let is_majority = |digest| voters.has_quorum(|id| self.said.get(&id) == Some(&digest));
+        self.reported.insert(by, theirs.digest);
+        let is_majority = |digest| voters.has_quorum(|id| self.reported.get(&id) == Some(&digest));
         if is_majority(ours.digest) {
-            self.alike.store(ours.index, Ordering::Release);
+            self.last_matching_digest
+                .store(ours.index, Ordering::Release);
             if self.attempts_left < ATTEMPTS {
                 // Nothing has changed since it was taken.
                 self.attempts_left = 0;
@@ -113,44 +120,48 @@ mod tests {
     use super::*;
 
     fn voters(count: u64) -> Membership {
-        Membership::founders((1..=count).map(|id| Member::voter(id, "")))
+        Membership::initial((1..=count).map(|id| Member::voter(id, "")))
     }
 
-    fn taken(index: u64, digest: u64) -> Taken {
-        Taken { index, digest }
+    fn report(index: u64, digest: u64) -> DigestReport {
+        DigestReport { index, digest }
     }
 
     #[test]
     fn p58_only_who_differs_from_a_majority_has_to_stop() {
         let (three, mut digests) = (voters(3), Digests::default());
-        digests.take(taken(7, 1));
-        assert!(!digests.has_differed(ReplicaId(1), taken(7, 1), &three));
+        digests.take(report(7, 1));
+        assert!(!digests.has_differed(ReplicaId(1), report(7, 1), &three));
         assert!(
-            !digests.has_differed(ReplicaId(2), taken(7, 9), &three),
+            !digests.has_differed(ReplicaId(2), report(7, 9), &three),
             "one of two each"
         );
-        assert_eq!(digests.alike().load(Ordering::Acquire), 0);
-        assert!(!digests.has_differed(ReplicaId(3), taken(7, 1), &three));
-        assert_eq!(digests.alike().load(Ordering::Acquire), 7);
-        digests.take(taken(9, 1));
-        assert!(!digests.has_differed(ReplicaId(2), taken(9, 2), &three));
-        assert!(digests.has_differed(ReplicaId(3), taken(9, 2), &three));
+        assert_eq!(digests.last_matching_digest().load(Ordering::Acquire), 0);
+        assert!(!digests.has_differed(ReplicaId(3), report(7, 1), &three));
+        assert_eq!(digests.last_matching_digest().load(Ordering::Acquire), 7);
+        digests.take(report(9, 1));
+        assert!(!digests.has_differed(ReplicaId(2), report(9, 2), &three));
+        assert!(digests.has_differed(ReplicaId(3), report(9, 2), &three));
     }
 
     #[test]
     fn p58_no_answer_is_no_agreement() {
         let (three, mut digests) = (voters(3), Digests::default());
         assert!(
-            !digests.has_differed(ReplicaId(2), taken(7, 1), &three),
+            !digests.has_differed(ReplicaId(2), report(7, 1), &three),
             "we took none"
         );
-        digests.take(taken(8, 1));
+        digests.take(report(8, 1));
         for by in [2, 3] {
-            let late = digests.has_differed(ReplicaId(by), taken(7, 2), &three);
+            let late = digests.has_differed(ReplicaId(by), report(7, 2), &three);
             assert!(!late, "it is of another index");
         }
-        assert!(!digests.has_differed(ReplicaId(1), taken(8, 1), &three));
-        assert_eq!(digests.alike().load(Ordering::Acquire), 0, "one of three");
+        assert!(!digests.has_differed(ReplicaId(1), report(8, 1), &three));
+        assert_eq!(
+            digests.last_matching_digest().load(Ordering::Acquire),
+            0,
+            "one of three"
+        );
     }
 
     #[test]
@@ -158,23 +169,23 @@ mod tests {
         let (three, mut digests) = (voters(3), Digests::default());
         assert!(!digests.is_comparison_due(), "nothing was applied");
         digests.state_changed();
-        digests.take(taken(7, 1));
-        digests.has_differed(ReplicaId(1), taken(7, 1), &three);
+        digests.take(report(7, 1));
+        digests.has_differed(ReplicaId(1), report(7, 1), &three);
         assert!(digests.is_comparison_due(), "the others' reports are lost");
-        digests.has_differed(ReplicaId(2), taken(7, 1), &three);
+        digests.has_differed(ReplicaId(2), report(7, 1), &three);
         assert!(!digests.is_comparison_due(), "two of three agree");
 
         digests.state_changed();
-        digests.take(taken(9, 1));
+        digests.take(report(9, 1));
         digests.state_changed();
         for by in [1, 2, 3] {
-            digests.has_differed(ReplicaId(by), taken(9, 1), &three);
+            digests.has_differed(ReplicaId(by), report(9, 1), &three);
         }
         assert!(digests.is_comparison_due(), "they agree on an older state");
 
         let attempts = (10..).take_while(|index| {
             let is_due = digests.is_comparison_due();
-            digests.take(taken(*index, 1));
+            digests.take(report(*index, 1));
             is_due
         });
         assert_eq!(attempts.count(), ATTEMPTS as usize, "nobody answers");
@@ -184,7 +195,7 @@ mod tests {
     fn a_command_comes_back_from_its_bytes() {
         for command in [
             DigestCommand::Take,
-            DigestCommand::Taken(ReplicaId(3), taken(4, 5)),
+            DigestCommand::Report(ReplicaId(3), report(4, 5)),
         ] {
             assert_eq!(DigestCommand::from_bytes(command.to_bytes()), Ok(command));
         }

@@ -1,4 +1,4 @@
-//! All that entries change, on every replica alike: the state machine, and what the library keeps beside it.
+//! All that entries change, in the same way on every replica: the state machine, and what the library keeps beside it.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use std::sync::atomic::AtomicU64;
 use bytes::Bytes;
 use little_raft_core::{Base, Codec, Entry as LogEntry, EntryKind, Position};
 
-use crate::engine::machine::digests::{DigestCommand, Digests, Taken};
+use crate::engine::machine::digests::{DigestCommand, DigestReport, Digests};
 use crate::engine::machine::sessions::{SessionCommand, Sessions};
 use crate::engine::machine::skips::SkipCommand;
-use crate::engine::snapshots::pieces::{self, Whole};
+use crate::engine::snapshots::pieces::{self, FullSnapshot};
 use crate::engine::waiting::outcome::{Ended, Outcome};
 use crate::error::{ProposeError, StopReason};
 use crate::session::Once;
@@ -27,7 +27,7 @@ pub struct Replicated<M> {
     sessions_max: usize,
     digests: Digests,
     /// A digest that nobody was told of yet.
-    taken: Option<Taken>,
+    digest_report: Option<DigestReport>,
     is_durable: bool,
     /// The entries that the group has decided to skip.
     pub(super) to_skip: Vec<EntryId>,
@@ -45,20 +45,20 @@ impl<M: StateMachine> Replicated<M> {
             sessions,
             sessions_max,
             digests: Digests::default(),
-            taken: None,
+            digest_report: None,
             to_skip: Vec::new(),
             applying: None,
         }
     }
 
     /// The last index at which a majority had the same digest as this replica, kept up to date. Zero means none.
-    pub fn alike(&self) -> Arc<AtomicU64> {
-        self.digests.alike()
+    pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
+        self.digests.last_matching_digest()
     }
 
     /// A digest of the state that the others are to be told.
-    pub fn newly_taken(&mut self) -> Option<Taken> {
-        self.taken.take()
+    pub fn take_digest_report(&mut self) -> Option<DigestReport> {
+        self.digest_report.take()
     }
 
     /// Whether the replicas have anything to compare.
@@ -90,9 +90,9 @@ impl<M: StateMachine> Replicated<M> {
     ///
     /// # Errors
     /// The machine's.
-    pub fn snapshot(&self) -> io::Result<Whole<M::Snapshot>> {
+    pub fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
         let sessions = self.sessions.to_bytes();
-        Ok(Whole {
+        Ok(FullSnapshot {
             sessions,
             view: self.machine.snapshot()?,
         })
@@ -228,17 +228,19 @@ impl<M: StateMachine> Replicated<M> {
         match command.map_err(|_| unreadable("digest", entry.position))? {
             DigestCommand::Take => {
                 let digest = self.machine.digest();
-                self.taken = digest.map(|digest| Taken { index, digest });
-                match self.taken {
-                    Some(taken) => self.digests.take(taken),
+                self.digest_report = digest.map(|digest| DigestReport { index, digest });
+                match self.digest_report {
+                    Some(report) => self.digests.take(report),
                     None => self.digests.forget(),
                 }
                 Ok(())
             }
-            DigestCommand::Taken(by, taken) => {
+            DigestCommand::Report(by, report) => {
                 let voters = &self.at.membership;
-                match self.digests.has_differed(by, taken, voters) {
-                    true => Err(StopReason::Diverged { index: taken.index }),
+                match self.digests.has_differed(by, report, voters) {
+                    true => Err(StopReason::Diverged {
+                        index: report.index,
+                    }),
                     false => Ok(()),
                 }
             }

@@ -3,9 +3,9 @@
 use little_raft_core::message::Body;
 use little_raft_core::{Input, Message, Now, Raft, RaftEvent, State};
 
+use crate::engine::observed::peer_faults::PeerFaults;
 use crate::engine::observed::round_trips::RoundTrips;
 use crate::engine::observed::stages::{Reached, Stages};
-use crate::engine::observed::strangers::Strangers;
 use crate::event::Event;
 
 /// The news that were not told yet, and what is needed to find more.
@@ -13,7 +13,7 @@ pub(in crate::engine) struct News {
     events: Vec<Event>,
     /// Whether somebody wants to know how long writes and answers take.
     is_observed: bool,
-    strangers: Strangers,
+    peer_faults: PeerFaults,
     stages: Stages,
     round_trips: RoundTrips,
     /// The version of the membership that was told last.
@@ -25,7 +25,7 @@ impl News {
         Self {
             events: Vec::new(),
             is_observed,
-            strangers: Strangers::default(),
+            peer_faults: PeerFaults::default(),
             stages: Stages::default(),
             round_trips: RoundTrips::default(),
             members_version,
@@ -68,7 +68,7 @@ impl News {
 
     /// The algorithm has this to say.
     pub(in crate::engine) fn look_at_event(&mut self, event: RaftEvent) {
-        if self.strangers.is_news(&event) {
+        if self.peer_faults.is_news(&event) {
             self.events.push(Event::Raft(event));
         }
     }

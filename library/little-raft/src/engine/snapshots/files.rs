@@ -77,7 +77,7 @@ impl Files {
             let Fetch {
                 to, first, last, ..
             } = fetch;
-            self.setback(format!(
+            self.warn(format!(
                 "the entries {first} to {last} could not be read for {to}: {error}"
             ));
             Vec::new()
@@ -87,7 +87,7 @@ impl Files {
 
     fn receive(&mut self, from: ReplicaId, piece: &InstallSnapshot) -> StoredPiece {
         let outcome = self.store(from, piece).unwrap_or_else(|error| {
-            self.setback(format!(
+            self.warn(format!(
                 "a snapshot from {from} could not be received: {error}"
             ));
             if let Some(receiving) = self.receiving.take() {
@@ -105,9 +105,9 @@ impl Files {
         }
     }
 
-    fn setback(&self, text: String) {
+    fn warn(&self, text: String) {
         if let Some(observer) = &self.observer {
-            observer.setback(text);
+            observer.warn(text);
         }
     }
 

@@ -16,14 +16,14 @@ pub const TRAILER_BYTES: usize = 4;
 /// A view of all that is replicated. As a stream: magic, length of the sessions, sessions, the machine's bytes, and the
 /// CRC-32C of it all, so that what arrives is checked end to end. What is saved and what is sent are the same bytes.
 #[derive(Debug)]
-pub struct Whole<V> {
+pub struct FullSnapshot<V> {
     /// The sessions' encoding.
     pub sessions: Bytes,
     /// The machine's own.
     pub view: V,
 }
 
-impl<V: Snapshot> Snapshot for Whole<V> {
+impl<V: Snapshot> Snapshot for FullSnapshot<V> {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let mut summed = Summed { out, checksum: 0 };
         summed.write_all(&MAGIC)?;
@@ -36,7 +36,7 @@ impl<V: Snapshot> Snapshot for Whole<V> {
     }
 }
 
-/// Brings the machine to what a [`Whole`] was made of, and gives the sessions.
+/// Brings the machine to what a [`FullSnapshot`] was made of, and gives the sessions.
 ///
 /// # Errors
 /// If the stream is damaged or of another version, and those of stream and machine. The machine must not be used then.
@@ -228,7 +228,7 @@ mod tests {
 
     fn stream(data: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
-        let mut whole = Whole {
+        let mut whole = FullSnapshot {
             sessions: sessions().to_bytes(),
             view: data.to_vec(),
         };

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use little_raft_core::Base;
 use little_raft_core::message::{self, Content};
 
-use crate::engine::snapshots::pieces::{TRAILER_BYTES, Whole};
+use crate::engine::snapshots::pieces::{FullSnapshot, TRAILER_BYTES};
 use crate::state_machine::Snapshot;
 use crate::storage::SnapshotStream;
 
@@ -45,7 +45,7 @@ impl PieceReader {
 
 enum Form<V> {
     Kept(Box<dyn SnapshotStream>),
-    Made(Whole<V>),
+    Made(FullSnapshot<V>),
 }
 
 impl<V: Snapshot> Source<V> {
@@ -69,7 +69,7 @@ impl<V: Snapshot> Source<V> {
     }
 
     /// A view, with a number that no other snapshot of this replica has.
-    pub fn made(base: Base, number: u64, view: Whole<V>) -> Self {
+    pub fn made(base: Base, number: u64, view: FullSnapshot<V>) -> Self {
         let content = Content::Streamed(number);
         Self {
             label: Label { base, content },

@@ -6,14 +6,14 @@ use little_raft_core::{Entry, EntryKind, Membership, Position, ReplicaId, Restor
 use crate::error::StartError;
 use crate::storage::Opened;
 
-/// Fills in what follows from the rest: the founders, and all about a log that is restored as a whole.
+/// Fills in what follows from the rest: the initial members, and all about a log that is restored as a whole.
 pub(in crate::engine) fn complete(opened: &mut Opened) {
     let Opened {
         identity, restored, ..
     } = opened;
     let base = &mut restored.base;
     if base.position.index == 0 && base.membership.members.is_empty() {
-        base.membership = Membership::founders(identity.founders.iter().cloned());
+        base.membership = Membership::initial(identity.initial_members.iter().cloned());
     }
     let begin = base.position.index + 1;
     if restored.last == 0 {
@@ -49,8 +49,8 @@ pub(in crate::engine) fn check(opened: &Opened, replica: ReplicaId) -> Result<()
             "is not this replica",
         ),
         (
-            "identity.incarnation",
-            identity.incarnation != 0,
+            "identity.directory_id",
+            identity.directory_id != 0,
             "is zero, and must stay as it was at the first start",
         ),
         (

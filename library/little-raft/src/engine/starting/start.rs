@@ -14,7 +14,7 @@ use crate::engine::starting::opened;
 use crate::engine::starting::recovery::{Recovery, newest_membership, recover};
 use crate::error::{GroupLostEntries, StartError};
 use crate::state_machine::StateMachine;
-use crate::storage::{Founding, Opened, SnapshotFiles, Storage};
+use crate::storage::{Bootstrap, Opened, SnapshotFiles, Storage};
 
 /// A replica whose storage is open, and whose machine is at what is remembered.
 pub struct Opening<M> {
@@ -43,16 +43,16 @@ impl<M: StateMachine> Opening<M> {
     /// Opens the storage and brings `machine` to the state that is remembered. `now` gives the start its number.
     ///
     /// # Errors
-    /// When storage, snapshots or machine fail, or contradict each other or `founding`. Each error says what to do.
+    /// When storage, snapshots or machine fail, or contradict each other or `bootstrap`. Each error says what to do.
     pub fn open(
         mut storage: Box<dyn Storage>,
-        founding: &Founding,
+        bootstrap: &Bootstrap,
         mut machine: M,
         now: Now,
     ) -> Result<Self, StartError> {
-        let mut opened = storage.open(founding)?;
+        let mut opened = storage.open(bootstrap)?;
         opened::complete(&mut opened);
-        opened::check(&opened, founding.replica)?;
+        opened::check(&opened, bootstrap.replica)?;
         check_part::<M>(&opened)?;
         opened.identity.number_start(now.wall);
         if let Some(at) = opened.restored.hard_state.diverged_at {

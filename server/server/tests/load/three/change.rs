@@ -57,8 +57,8 @@ impl Three {
 
     /// Starts a replica with an empty directory. It joins these members by the returned change.
     pub fn newcomer(&mut self, which: usize, members: &[usize]) -> Change {
-        let emptied = self.replicas.let_join_once_added(which, members);
-        emptied.expect("it can be emptied");
+        let wiped = self.replicas.let_join_once_added(which, members);
+        wiped.expect("it can be wiped");
         self.replicas.start(which).expect("the program starts");
         Change::Add(self.replicas.peer_address(which))
     }

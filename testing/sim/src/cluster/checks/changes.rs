@@ -18,7 +18,7 @@ use crate::report::{Violation, ensure};
 pub(super) struct Changes {
     /// Each membership that was ever in a log.
     seen: BTreeMap<Position, Membership>,
-    /// The committed memberships, by index. The first one is that of the founders.
+    /// The committed memberships, by index. The first one is that of the initial members.
     committed: BTreeMap<u64, Membership>,
     /// The group was recovered, and the replica that is left hasn't started yet.
     is_recovered: bool,
@@ -27,11 +27,11 @@ pub(super) struct Changes {
 impl Changes {
     /// Notes the memberships in the log that a replica starts with.
     pub(super) fn restored(&mut self, log: &Image) {
-        // A replica that is about to join doesn't know the founders.
-        let knows_founders = !log.base.membership.members.is_empty();
-        let is_founded =
-            knows_founders && (self.committed.is_empty() || mem::take(&mut self.is_recovered));
-        if is_founded && log.base.position.index == 0 {
+        // A replica that is about to join doesn't know the initial members.
+        let knows_initial_members = !log.base.membership.members.is_empty();
+        let is_bootstrapped = knows_initial_members
+            && (self.committed.is_empty() || mem::take(&mut self.is_recovered));
+        if is_bootstrapped && log.base.position.index == 0 {
             self.committed.insert(0, log.base.membership.clone());
         }
         for (index, membership) in &log.changes {
@@ -41,7 +41,7 @@ impl Changes {
         }
     }
 
-    /// Notes that the group was recovered. The replica that is left counts as its only founder.
+    /// Notes that the group was recovered. The replica that is left counts as its only initial member.
     pub(super) fn recovered(&mut self) {
         self.is_recovered = true;
     }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use little_raft::error::StorageError;
 use little_raft::members::Membership;
-use little_raft::storage::{Base, Founding, LogReader, Opened, SnapshotFiles, Space, Write};
+use little_raft::storage::{Base, Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
 use little_raft::{Position, Storage};
 use little_raft_core::{HardState, Identity, Restored};
 
@@ -186,8 +186,8 @@ pub(in crate::cluster) struct Watched<S> {
 }
 
 impl<S: Storage> Storage for Watched<S> {
-    fn open(&mut self, founding: &Founding) -> Result<Opened, StorageError> {
-        let opened = self.storage.open(founding)?;
+    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+        let opened = self.storage.open(bootstrap)?;
         let mut log = self.durable.look();
         self.durable.kept().compare(&log, &opened.restored);
         *log = Image::restored(&opened.restored);

@@ -37,7 +37,7 @@ struct Known {
     /// The number of the start.
     boot: u64,
     /// The identity of its first data directory. A replica with another one has lost that.
-    incarnation: u64,
+    directory_id: u64,
     is_witness: bool,
     durable: Durable,
     /// The log once all writes so far are durable.
@@ -82,9 +82,9 @@ impl Checks {
     }
 
     /// Adds a replica. Returns where its storage notes what is durable.
-    pub(super) fn seat(&mut self, id: u64, incarnation: u64, is_witness: bool) -> Durable {
+    pub(super) fn seat(&mut self, id: u64, directory_id: u64, is_witness: bool) -> Durable {
         let known = Known {
-            incarnation,
+            directory_id,
             is_witness,
             ..Known::default()
         };
@@ -118,7 +118,7 @@ impl Checks {
         self.has_twin = true;
     }
 
-    /// Notes that a replica's disk was emptied or damaged.
+    /// Notes that a replica's disk was wiped or damaged.
     pub(super) fn lose(&mut self, id: u64) {
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
             known.is_lost = true;
@@ -139,7 +139,7 @@ impl Checks {
     /// Notes that a message arrives.
     pub(super) fn arrives(&mut self, now: u64, message: &Message) {
         let sender = self.replicas.get(&message.from);
-        if sender.is_some_and(|it| it.incarnation == message.from_incarnation) {
+        if sender.is_some_and(|it| it.directory_id == message.from_directory_id) {
             let recipient = self.replicas.get(&message.to);
             let members = recipient.map(|it| it.logical.membership());
             let is_known = members.is_some_and(|it| it.member(message.from).is_some());

@@ -7,7 +7,7 @@ use little_raft_core::{Membership, Position};
 
 use super::*;
 use crate::builtin::MemoryStorage;
-use crate::engine::snapshots::pieces::Whole;
+use crate::engine::snapshots::pieces::FullSnapshot;
 use crate::engine::tests::Nothing;
 use crate::state_machine::Snapshot;
 use crate::storage::Storage;
@@ -52,7 +52,7 @@ fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotO
 fn whole(state: &str) -> Vec<u8> {
     let (mut stream, view) = (Vec::new(), state.as_bytes().to_vec());
     let sessions = Bytes::new();
-    let written = Whole { sessions, view }.write_to(&mut stream);
+    let written = FullSnapshot { sessions, view }.write_to(&mut stream);
     written.expect("memory takes it");
     stream
 }
@@ -233,11 +233,11 @@ fn what_a_restart_finds_of_a_snapshot_is_gone_on_with_and_thrown_away_if_it_rott
     );
     let restart = || {
         let mut storage = crate::builtin::WalStorage::new(&dir).without_threads();
-        let opened = storage.open(&crate::storage::Founding {
+        let opened = storage.open(&crate::storage::Bootstrap {
             cluster: 1,
             replica: ReplicaId(1),
-            incarnation: 1,
-            founders: Vec::new(),
+            directory_id: 1,
+            initial_members: Vec::new(),
         });
         opened.expect("it opens");
         (Files::new(storage.reader(), storage.snapshots()), storage)

@@ -6,7 +6,7 @@ use little_raft_core::Base;
 use little_raft_core::message::SnapshotOutcome::{Received, Refused, Stored};
 
 use super::*;
-use crate::engine::snapshots::pieces::Whole;
+use crate::engine::snapshots::pieces::FullSnapshot;
 use crate::engine::snapshots::source::{Label, Source};
 
 const FOLLOWER: ReplicaId = ReplicaId(2);
@@ -118,7 +118,7 @@ fn label(index: u64) -> Label {
         ..Base::default()
     };
     let (sessions, view) = (Bytes::new(), Vec::new());
-    Source::made(base, 1, Whole { sessions, view })
+    Source::made(base, 1, FullSnapshot { sessions, view })
         .label()
         .clone()
 }

@@ -18,16 +18,16 @@ struct Alone {
 impl Alone {
     /// It leads, and its first entry is not flushed.
     fn new() -> Self {
-        let founders = vec![Member::voter(1, "one")];
+        let initial_members = vec![Member::voter(1, "one")];
         let identity = Identity {
             cluster: 9,
             replica: ReplicaId(1),
-            incarnation: 5,
+            directory_id: 5,
             boot: 1,
-            founders: founders.clone(),
+            initial_members: initial_members.clone(),
         };
         let base = Base {
-            membership: Membership::founders(founders),
+            membership: Membership::initial(initial_members),
             ..Base::default()
         };
         let restored = Restored {

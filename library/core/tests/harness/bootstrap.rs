@@ -16,20 +16,20 @@ impl World {
         let unbound = words.option("unbound").is_some();
         let witnesses = words.option("witnesses").unwrap_or_default();
         let is_witness = |id: u64| witnesses.split(',').any(|it| it == id.to_string());
-        let founders = ids.iter().map(|&id| Member {
-            incarnation: (!unbound).then_some(100 + id),
+        let initial_members = ids.iter().map(|&id| Member {
+            directory_id: (!unbound).then_some(100 + id),
             witness: is_witness(id),
             ..Member::voter(id, format!("replica {id}"))
         });
-        let founders: Vec<Member> = founders.collect();
+        let initial_members: Vec<Member> = initial_members.collect();
         let leader = words.number("leader");
         for id in ids.iter().copied() {
             let identity = Identity {
                 cluster: 9,
                 replica: ReplicaId(id),
-                incarnation: 100 + id,
+                directory_id: 100 + id,
                 boot: 1,
-                founders: founders.clone(),
+                initial_members: initial_members.clone(),
             };
             let mut config = Config::new(&identity);
             let limit = |name| words.number(name).map(|limit| limit as usize);
@@ -42,14 +42,14 @@ impl World {
             config.uncommitted_bytes_max =
                 limit("uncommitted").unwrap_or(config.uncommitted_bytes_max);
             config.witness = is_witness(id);
-            config.founding_wait = words.option("asks").map_or(Duration::ZERO, time);
+            config.bootstrap_wait = words.option("asks").map_or(Duration::ZERO, time);
             config.leases = words.option("lease").map(|longest| Leases {
                 longest: time(longest),
                 drift: Duration::ZERO,
             });
             let base = Base {
                 position: Position::default(),
-                membership: Membership::founders(founders.clone()),
+                membership: Membership::initial(initial_members.clone()),
                 ..Base::default()
             };
             let mut disk = Disk {
@@ -101,23 +101,24 @@ impl World {
     pub(super) fn join(&mut self, words: &Words<'_>) {
         let id = words.id(1);
         let any = self.machines.values().next().expect("a group to join");
-        let incarnation = match words.words.get(3) {
-            Some(incarnation) => number(incarnation),
+        let directory_id = match words.words.get(3) {
+            Some(directory_id) => number(directory_id),
             None => 100 + id,
         };
         let config = Config {
             id: ReplicaId(id),
-            incarnation,
+            directory_id,
             boot: 1,
             seed: id,
             witness: words.option("witness").is_some(),
             ..any.config.clone()
         };
         let mut disk = Disk::default();
-        if let Some(founders) = words.option("founders") {
-            let founders = founders.split(',').map(number);
-            let founders = founders.map(|id| Member::voter(id, format!("replica {id}")));
-            disk.base.membership = Membership::founders(founders);
+        if let Some(initial_members) = words.option("initial_members") {
+            let initial_members = initial_members.split(',').map(number);
+            let initial_members =
+                initial_members.map(|id| Member::voter(id, format!("replica {id}")));
+            disk.base.membership = Membership::initial(initial_members);
         }
         let machine = Machine::new(config, disk);
         self.machines.insert(id, machine);

@@ -1,4 +1,4 @@
-//! The cable of a replica, which a test can pull.
+//! A network partition that a test can begin and end.
 
 use std::io;
 use std::sync::Arc;
@@ -12,53 +12,54 @@ use crate::cluster::{Cluster, Deliver, Inbox};
 use crate::error::Refused;
 use crate::event::Event;
 
-/// The cable between a replica and its group: [`Builder::cable`](crate::Builder::cable) connects it. While it's pulled, every message
-/// to and from the replica is lost. Clients still reach the replica.
+/// A network partition between a replica and its group: see [`Builder::partition`](crate::Builder::partition).
+///
+/// At first the replica is connected. While it is cut off, every message to and from it is lost. Clients still reach the replica.
 #[derive(Clone, Debug, Default)]
-pub struct Cable {
-    is_pulled: Arc<AtomicBool>,
+pub struct Partition {
+    is_cut_off: Arc<AtomicBool>,
 }
 
-impl Cable {
+impl Partition {
     /// Cuts the replica off from its group.
-    pub fn pull(&self) {
-        self.is_pulled.store(true, Ordering::Relaxed);
+    pub fn cut_off(&self) {
+        self.is_cut_off.store(true, Ordering::Relaxed);
     }
 
     /// Connects the replica again.
-    pub fn plug_in(&self) {
-        self.is_pulled.store(false, Ordering::Relaxed);
+    pub fn heal(&self) {
+        self.is_cut_off.store(false, Ordering::Relaxed);
     }
 
     /// Whether the replica is cut off.
-    pub fn is_pulled(&self) -> bool {
-        self.is_pulled.load(Ordering::Relaxed)
+    pub fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
     }
 
-    /// Returns the same cluster at the end of this cable.
-    pub(crate) fn to(self, cluster: Box<dyn Cluster>) -> Box<dyn Cluster> {
-        Box::new(Distant {
-            cable: self,
+    /// Returns the same cluster behind this partition.
+    pub(crate) fn wrap(self, cluster: Box<dyn Cluster>) -> Box<dyn Cluster> {
+        Box::new(PartitionedCluster {
+            partition: self,
             cluster,
         })
     }
 }
 
-/// A cluster at the end of a cable.
-struct Distant {
-    cable: Cable,
+/// A cluster whose outgoing messages pass a partition.
+struct PartitionedCluster {
+    partition: Partition,
     cluster: Box<dyn Cluster>,
 }
 
-impl Cluster for Distant {
+impl Cluster for PartitionedCluster {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        let cable = self.cable.clone();
+        let partition = self.partition.clone();
         self.cluster
-            .start(Inbox::new(Arc::new(Near { cable, inbox })))
+            .start(Inbox::new(Arc::new(PartitionedInbox { partition, inbox })))
     }
 
     fn send(&mut self, to: ReplicaId, message: Box<Message>) {
-        if !self.cable.is_pulled() {
+        if !self.partition.is_cut_off() {
             self.cluster.send(to, message);
         }
     }
@@ -72,15 +73,15 @@ impl Cluster for Distant {
     }
 }
 
-/// The replica's end of a cable.
-struct Near {
-    cable: Cable,
+/// An inbox whose incoming messages pass a partition.
+struct PartitionedInbox {
+    partition: Partition,
     inbox: Inbox,
 }
 
-impl Deliver for Near {
+impl Deliver for PartitionedInbox {
     fn message(&self, message: Box<Message>) {
-        if !self.cable.is_pulled() {
+        if !self.partition.is_cut_off() {
             self.inbox.deliver(message);
         }
     }
@@ -95,14 +96,14 @@ impl Deliver for Near {
 
     #[cfg(feature = "net")]
     fn found(&self, id: ReplicaId, address: &str) {
-        if !self.cable.is_pulled() {
+        if !self.partition.is_cut_off() {
             self.inbox.found(id, address);
         }
     }
 
     #[cfg(feature = "net")]
     fn join(&self, newcomer: &Member) -> Result<(), String> {
-        match self.cable.is_pulled() {
+        match self.partition.is_cut_off() {
             true => Err("this replica is cut off from its group".into()),
             false => self.inbox.join(newcomer),
         }

@@ -7,11 +7,11 @@ const TOLD_MAX: usize = 64;
 
 /// The events that were told.
 #[derive(Default)]
-pub(in crate::engine) struct Strangers {
+pub(in crate::engine) struct PeerFaults {
     told: Vec<RaftEvent>,
 }
 
-impl Strangers {
+impl PeerFaults {
     /// Whether the event is to be told: it is about the replica itself, or was not told before.
     pub(in crate::engine) fn is_news(&mut self, event: &RaftEvent) -> bool {
         let is_about_another = matches!(event, RaftEvent::Ignored(..) | RaftEvent::LostEntries(..));
@@ -34,14 +34,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stranger_is_told_of_once_a_reason() {
-        let mut strangers = Strangers::default();
+    fn an_ignored_peer_is_reported_once_for_each_reason() {
+        let mut peer_faults = PeerFaults::default();
         let mut is_news =
-            |id, reason| strangers.is_news(&RaftEvent::Ignored(ReplicaId(id), reason));
-        assert!(is_news(1, IgnoreReason::SenderIncarnation));
-        assert!(!is_news(1, IgnoreReason::SenderIncarnation));
+            |id, reason| peer_faults.is_news(&RaftEvent::Ignored(ReplicaId(id), reason));
+        assert!(is_news(1, IgnoreReason::SenderDirectoryId));
+        assert!(!is_news(1, IgnoreReason::SenderDirectoryId));
         assert!(is_news(1, IgnoreReason::OtherRecipient));
-        assert!(is_news(2, IgnoreReason::SenderIncarnation));
+        assert!(is_news(2, IgnoreReason::SenderDirectoryId));
         let news = (0..1_000).filter(|id| is_news(*id, IgnoreReason::FormerBoot));
         assert!(news.count() < TOLD_MAX, "there is an end to it");
     }

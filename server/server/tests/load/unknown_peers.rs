@@ -106,15 +106,15 @@ fn a_replica_of_another_cluster_is_turned_away_by_name() {
         let folder = Folder::new();
         let own = format!("http://127.0.0.1:{}", free_port());
         let client = format!("http://127.0.0.1:{}", free_port());
-        let mut founders = vec![format!("stranger={own}")];
+        let mut initial_members = vec![format!("unknown={own}")];
         for which in 0..COUNT {
             let address = three.replicas.peer_address(which);
-            founders.push(format!("{which}=http://{address}"));
+            initial_members.push(format!("{which}=http://{address}"));
         }
-        let mut stranger = Command::new(PROGRAM)
+        let mut unknown = Command::new(PROGRAM)
             .args([
                 "serve",
-                "--name=stranger",
+                "--name=unknown",
                 "--initial-cluster-token=other",
                 "--exit-with-stdin",
             ])
@@ -122,7 +122,7 @@ fn a_replica_of_another_cluster_is_turned_away_by_name() {
             .arg(format!("--listen-client-urls={client}"))
             .arg(format!("--listen-peer-urls={own}"))
             .arg(format!("--initial-advertise-peer-urls={own}"))
-            .arg(format!("--initial-cluster={}", founders.join(",")))
+            .arg(format!("--initial-cluster={}", initial_members.join(",")))
             .stdin(Stdio::piped())
             .stderr(fs::File::create(folder.0.join("log")).expect("it can be made"))
             .spawn()
@@ -135,15 +135,15 @@ fn a_replica_of_another_cluster_is_turned_away_by_name() {
             })
             .await;
         three
-            .until("the stranger to learn why", async |_| {
+            .until("the unknown peer to learn why", async |_| {
                 let said = fs::read_to_string(folder.0.join("log")).ok()?;
                 said.contains("cluster").then_some(())
             })
             .await;
         three.more(&writer, 50).await;
         assert_eq!(term(&three).await, before, "somebody held an election");
-        stranger.kill().expect("it runs");
-        stranger.wait().expect("it can be waited for");
+        unknown.kill().expect("it runs");
+        unknown.wait().expect("it can be waited for");
         ends_well(&mut three, writer).await;
     });
 }

@@ -1,4 +1,4 @@
-//! The identity of a replica and the founders of its cluster: etcd's flags, and the ids made from them.
+//! The identity of a replica and the initial members of its cluster: etcd's flags, and the ids made from them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use little_raft::storage::Identity;
 use super::spelling::{is_same, is_same_place, usual};
 use super::{ConfigError, authority, listed, single};
 
-/// The identity of a replica and the founders of its cluster.
+/// The identity of a replica and the initial members of its cluster.
 #[derive(Args, Clone, Debug)]
 pub struct MemberArgs {
     /// This replica's name.
@@ -19,7 +19,7 @@ pub struct MemberArgs {
     /// Peer URL to publish to the cluster; the one in --initial-cluster.
     #[arg(long, default_value = "http://localhost:2380")]
     pub initial_advertise_peer_urls: String,
-    /// Founders, as name=url,name=url [default: only this replica]; to join, the members and this replica. It counts only
+    /// Initial members, as name=url,name=url [default: only this replica]; to join, the members and this replica. It counts only
     /// when a data directory is made, like all flags that begin with --initial
     #[arg(long)]
     pub initial_cluster: Option<String>,
@@ -30,7 +30,7 @@ pub struct MemberArgs {
 
 /// One member in --initial-cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Founder {
+pub struct InitialMember {
     /// The id, which is made from the peer URL.
     pub id: ReplicaId,
     /// Its name.
@@ -44,19 +44,19 @@ pub struct Founder {
 }
 
 impl MemberArgs {
-    /// Returns this replica, and all founders in the order of their ids.
+    /// Returns this replica, and all initial members in the order of their ids.
     ///
     /// # Errors
     /// If the flags contradict each other; the error says where.
-    pub fn founders(&self) -> Result<(Founder, Vec<Founder>), ConfigError> {
+    pub fn initial_members(&self) -> Result<(InitialMember, Vec<InitialMember>), ConfigError> {
         let own_url = single(
             "--initial-advertise-peer-urls",
             &self.initial_advertise_peer_urls,
         )?;
-        let founders = all(self, own_url)?;
-        let own = founders.iter().find(|founder| founder.name == self.name);
-        let own = own.ok_or_else(|| not_in_cluster(self, &founders))?;
-        Ok((own.clone(), founders))
+        let initial_members = all(self, own_url)?;
+        let own = initial_members.iter().find(|it| it.name == self.name);
+        let own = own.ok_or_else(|| not_in_cluster(self, &initial_members))?;
+        Ok((own.clone(), initial_members))
     }
 
     /// Returns this replica as its data directory has recorded it, and the other members in --initial-cluster, from which a
@@ -64,13 +64,16 @@ impl MemberArgs {
     ///
     /// # Errors
     /// If --initial-advertise-peer-urls is no URL.
-    pub fn recorded(&self, identity: &Identity) -> Result<(Founder, Vec<Founder>), ConfigError> {
+    pub fn recorded(
+        &self,
+        identity: &Identity,
+    ) -> Result<(InitialMember, Vec<InitialMember>), ConfigError> {
         let flag = "--initial-advertise-peer-urls";
         let peer_url = single(flag, &self.initial_advertise_peer_urls)?;
         let id = identity.replica;
-        let founder = identity.founders.iter().find(|it| it.id == id);
-        let address = founder.map_or(authority(flag, peer_url)?, |it| &it.address);
-        let own = Founder {
+        let member = identity.initial_members.iter().find(|it| it.id == id);
+        let address = member.map_or(authority(flag, peer_url)?, |it| &it.address);
+        let own = InitialMember {
             id,
             name: self.name.clone(),
             peer_url: peer_url.into(),
@@ -78,7 +81,7 @@ impl MemberArgs {
             is_witness: false,
         };
         let named = self.initial_cluster.iter().flat_map(|it| listed(it));
-        let named = named.filter_map(|entry| founder_in(entry).ok());
+        let named = named.filter_map(|entry| initial_member_in(entry).ok());
         let named = named.map(|named| as_recorded(named, identity));
         let others = named.filter(|it| it.id != id && it.name != own.name);
         let all = [own.clone()].into_iter().chain(others).collect();
@@ -91,26 +94,26 @@ impl MemberArgs {
     }
 }
 
-fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<Founder>, ConfigError> {
+fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigError> {
     let alone = format!("{}={own_url}", args.name);
     let text = args.initial_cluster.as_ref().unwrap_or(&alone);
     let own_address = authority("--initial-advertise-peer-urls", own_url)?;
     let mut by_id = BTreeMap::new();
     for entry in listed(text) {
-        let founder = founder_in(entry)?;
-        let is_called_so = |other: &Founder| other.name == founder.name;
-        if !founder.name.is_empty() && by_id.values().any(is_called_so) {
-            return Err(ConfigError::Twice { what: founder.name });
+        let member = initial_member_in(entry)?;
+        let is_called_so = |other: &InitialMember| other.name == member.name;
+        if !member.name.is_empty() && by_id.values().any(is_called_so) {
+            return Err(ConfigError::Twice { what: member.name });
         }
         // The id comes from --initial-cluster, which is the same on all members.
-        if founder.name == args.name && !is_same_place(&founder.peer_address, own_address) {
+        if member.name == args.name && !is_same_place(&member.peer_address, own_address) {
             return Err(ConfigError::OtherPeerUrl {
-                name: founder.name,
-                in_cluster: founder.peer_url,
+                name: member.name,
+                in_cluster: member.peer_url,
                 advertised: own_url.into(),
             });
         }
-        if let Some(twice) = by_id.insert(founder.id, founder) {
+        if let Some(twice) = by_id.insert(member.id, member) {
             return Err(ConfigError::Twice {
                 what: twice.peer_url,
             });
@@ -121,13 +124,13 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<Founder>, ConfigError> {
 
 /// Parses one entry of --initial-cluster. The name is empty for a member that was added and hasn't started yet, as
 /// `member add` prints it.
-fn founder_in(entry: &str) -> Result<Founder, ConfigError> {
+fn initial_member_in(entry: &str) -> Result<InitialMember, ConfigError> {
     let named = entry.split_once('=');
     let (name, url) = named.ok_or_else(|| ConfigError::BadEntry {
         entry: entry.into(),
     })?;
     let address = authority("--initial-cluster", url)?;
-    Ok(Founder {
+    Ok(InitialMember {
         id: replica_id(url),
         name: name.into(),
         peer_url: url.into(),
@@ -136,25 +139,25 @@ fn founder_in(entry: &str) -> Result<Founder, ConfigError> {
     })
 }
 
-/// Gives a founder the id that is recorded for its address.
-fn as_recorded(founder: Founder, identity: &Identity) -> Founder {
-    let mut recorded = identity.founders.iter();
-    let recorded = recorded.find(|it| is_same(&it.address, &founder.peer_address));
-    Founder {
-        id: recorded.map_or(founder.id, |it| it.id),
-        ..founder
+/// Gives an initial member the id that is recorded for its address.
+fn as_recorded(member: InitialMember, identity: &Identity) -> InitialMember {
+    let mut recorded = identity.initial_members.iter();
+    let recorded = recorded.find(|it| is_same(&it.address, &member.peer_address));
+    InitialMember {
+        id: recorded.map_or(member.id, |it| it.id),
+        ..member
     }
 }
 
-fn not_in_cluster(args: &MemberArgs, founders: &[Founder]) -> ConfigError {
+fn not_in_cluster(args: &MemberArgs, initial_members: &[InitialMember]) -> ConfigError {
     ConfigError::NotInCluster {
         name: args.name.clone(),
-        names: names(founders),
+        names: names(initial_members),
     }
 }
 
-pub(crate) fn names(founders: &[Founder]) -> String {
-    let names = founders.iter().map(|founder| &founder.name[..]);
+pub(crate) fn names(initial_members: &[InitialMember]) -> String {
+    let names = initial_members.iter().map(|it| &it.name[..]);
     let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
     names.join(", ")
 }

@@ -1,4 +1,4 @@
-//! Entries in memory, in the runs in which they were appended.
+//! Entries in memory, in the chunks in which they were appended.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -9,20 +9,20 @@ use crate::{Entry, codec_struct};
 
 /// Consecutive entries in memory: the newest ones of a replica's log, or a whole log.
 ///
-/// A run is a slice of entries that were appended or received together. Most readers want exactly such a run, and share
-/// it without a copy.
+/// A chunk is a slice of entries that were appended or received together. Most readers want exactly such a chunk, and
+/// share it without a copy.
 #[derive(Clone, Debug, Default)]
-pub struct Runs {
-    /// Invariant: no run is empty, and each follows the one before it.
-    runs: VecDeque<Run>,
-    /// The entries that were appended last. They become a run when somebody reads.
+pub struct Chunks {
+    /// Invariant: no chunk is empty, and each follows the one before it.
+    chunks: VecDeque<Chunk>,
+    /// The entries that were appended last. They become a chunk when somebody reads.
     open: Vec<Entry>,
     /// The bytes of all entries.
     bytes: usize,
 }
 
 #[derive(Clone, Debug)]
-struct Run {
+struct Chunk {
     entries: Arc<[Entry]>,
     /// The index of the first entry.
     begin: u64,
@@ -30,82 +30,85 @@ struct Run {
 }
 
 codec_struct! {
-    Runs { runs, open, bytes }
-    Run { entries, begin, bytes }
+    Chunks { chunks, open, bytes }
+    Chunk { entries, begin, bytes }
 }
 
-/// The hash depends only on the entries, not on their runs.
-impl Hash for Runs {
+/// The hash depends only on the entries, not on their chunks.
+impl Hash for Chunks {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.from(0).for_each(|entry| entry.hash(state));
     }
 }
 
-impl Runs {
+impl Chunks {
     /// Appends one entry. It must follow the last one.
     pub fn push(&mut self, entry: Entry) {
         self.bytes += entry.bytes();
         self.open.push(entry);
     }
 
-    /// Appends a run. It must follow the last entry, and may be empty.
-    pub fn push_run(&mut self, run: Arc<[Entry]>) {
+    /// Appends a chunk. It must follow the last entry, and may be empty.
+    pub fn push_chunk(&mut self, chunk: Arc<[Entry]>) {
         self.close();
-        if !run.is_empty() {
-            let run = Run::of(run);
-            self.bytes += run.bytes;
-            self.runs.push_back(run);
+        if !chunk.is_empty() {
+            let chunk = Chunk::of(chunk);
+            self.bytes += chunk.bytes;
+            self.chunks.push_back(chunk);
         }
     }
 
     /// Returns the index of the first entry.
     pub fn begin(&self) -> Option<u64> {
         let open = || self.open.first().map(|entry| entry.position.index);
-        self.runs.front().map(|run| run.begin).or_else(open)
+        self.chunks.front().map(|chunk| chunk.begin).or_else(open)
     }
 
     /// Returns the last entry.
     pub fn last(&self) -> Option<&Entry> {
-        let in_runs = || self.runs.back()?.entries.last();
-        self.open.last().or_else(in_runs)
+        let in_chunks = || self.chunks.back()?.entries.last();
+        self.open.last().or_else(in_chunks)
     }
 
     /// Removes all entries from `index` on.
     pub fn truncate(&mut self, index: u64) {
         self.close();
-        while let Some(run) = self.runs.back().filter(|run| run.end() >= index) {
-            let count = index.saturating_sub(run.begin) as usize;
-            let kept = run.entries[..count].into();
-            self.bytes -= run.bytes;
-            self.runs.pop_back();
-            self.push_run(kept);
+        while let Some(chunk) = self.chunks.back().filter(|chunk| chunk.end() >= index) {
+            let count = index.saturating_sub(chunk.begin) as usize;
+            let kept = chunk.entries[..count].into();
+            self.bytes -= chunk.bytes;
+            self.chunks.pop_back();
+            self.push_chunk(kept);
         }
     }
 
-    /// Removes the oldest runs while all together have more than `bytes_max` bytes, but none with entries after `last`.
+    /// Removes the oldest chunks while all together have more than `bytes_max` bytes, but none with entries after
+    /// `last`.
     pub fn shrink(&mut self, bytes_max: usize, last: u64) {
         while self.bytes > bytes_max {
-            let Some(run) = self.runs.front().filter(|run| run.end() <= last) else {
+            let Some(chunk) = self.chunks.front().filter(|chunk| chunk.end() <= last) else {
                 return;
             };
-            self.bytes -= run.bytes;
-            self.runs.pop_front();
+            self.bytes -= chunk.bytes;
+            self.chunks.pop_front();
         }
     }
 
     /// Returns the entries from `first` on, or all of them if they begin later.
     pub fn from(&self, first: u64) -> impl Iterator<Item = &Entry> {
-        let runs = self.runs.range(self.find(first)..);
-        let entries = runs.flat_map(|run| run.entries.iter()).chain(&self.open);
+        let chunks = self.chunks.range(self.find(first)..);
+        let entries = chunks
+            .flat_map(|chunk| chunk.entries.iter())
+            .chain(&self.open);
         entries.skip_while(move |entry| entry.position.index < first)
     }
 
     /// Returns the entries from `first` to `last`: at least one, and as many as fit into `bytes_max`.
     pub fn get(&mut self, first: u64, last: u64, bytes_max: usize) -> Arc<[Entry]> {
         self.close();
-        if let Some(run) = self.runs.get(self.find(first)) {
-            if (run.begin, run.end()) == (first, last) && run.bytes <= bytes_max {
-                return run.entries.clone();
+        if let Some(chunk) = self.chunks.get(self.find(first)) {
+            if (chunk.begin, chunk.end()) == (first, last) && chunk.bytes <= bytes_max {
+                return chunk.entries.clone();
             }
         }
         let mut bytes = 0;
@@ -116,19 +119,19 @@ impl Runs {
         self.from(first).take_while(fits).cloned().collect()
     }
 
-    /// Returns the same entries as [`get`](Self::get) in one or more slices. Whole runs are shared, and only the rest
+    /// Returns the same entries as [`get`](Self::get) in one or more slices. Whole chunks are shared, and only the rest
     /// is copied.
     pub fn share(&mut self, first: u64, last: u64, bytes_max: usize) -> Vec<Arc<[Entry]>> {
         self.close();
         let (mut next, mut bytes_left) = (first, bytes_max);
         let mut shared = Vec::new();
-        for run in self.runs.range(self.find(first)..) {
-            if run.begin != next || run.end() > last || run.bytes > bytes_left {
+        for chunk in self.chunks.range(self.find(first)..) {
+            if chunk.begin != next || chunk.end() > last || chunk.bytes > bytes_left {
                 break;
             }
-            next = run.end() + 1;
-            bytes_left -= run.bytes;
-            shared.push(run.entries.clone());
+            next = chunk.end() + 1;
+            bytes_left -= chunk.bytes;
+            shared.push(chunk.entries.clone());
         }
         let fits = |entry: &Entry| entry.bytes() <= bytes_left;
         let is_more = next <= last && self.from(next).next().is_some_and(fits);
@@ -138,20 +141,20 @@ impl Runs {
         shared
     }
 
-    /// Returns the place of the run with `index`, or the number of runs if there is none.
+    /// Returns the place of the chunk with `index`, or the number of chunks if there is none.
     fn find(&self, index: u64) -> usize {
-        self.runs.partition_point(|run| run.end() < index)
+        self.chunks.partition_point(|chunk| chunk.end() < index)
     }
 
     fn close(&mut self) {
         if !self.open.is_empty() {
-            let run = Run::of(self.open.drain(..).collect());
-            self.runs.push_back(run);
+            let chunk = Chunk::of(self.open.drain(..).collect());
+            self.chunks.push_back(chunk);
         }
     }
 }
 
-impl Run {
+impl Chunk {
     fn of(entries: Arc<[Entry]>) -> Self {
         Self {
             begin: entries[0].position.index,
@@ -166,5 +169,5 @@ impl Run {
 }
 
 #[cfg(test)]
-#[path = "tests/runs.rs"]
+#[path = "tests/chunks.rs"]
 mod tests;

@@ -283,7 +283,7 @@ fn refuses(dialer: Hello, wanted: u64, theirs: &str) {
 }
 
 #[test]
-fn strangers_are_refused_and_both_sides_say_why() {
+fn unknown_peers_are_refused_and_both_sides_say_why() {
     let other = Hello {
         cluster: 8,
         ..hello(1)

@@ -1,7 +1,7 @@
-//! How a founder without data learns whether its group exists already (rule 13).
+//! How an initial member without data learns whether its group exists already (rule 13).
 //!
-//! Such a founder is new, or its data directory was emptied. Two emptied founders of three could elect each other. They
-//! would found the group a second time, beside the third founder, which has all the data. So each first asks all others for a
+//! Such a member is new, or its data directory was wiped. Two wiped members of three could elect each other. They
+//! would bootstrap the group a second time, beside the third, which has all the data. So each first asks all others for a
 //! pre-vote. Until they have answered, it neither counts nor grants one:
 //!
 //! ```text
@@ -10,7 +10,7 @@
 //!   3 -> 2      Replaced: the group knows your id by another data directory
 //! ```
 //!
-//! Founders that don't answer are waited for only for [`Config::founding_wait`](crate::Config::founding_wait), so one dead
+//! Members that don't answer are waited for only for [`Config::bootstrap_wait`](crate::Config::founding_wait), so one dead
 //! machine prevents no first start.
 
 use alloc::collections::BTreeSet;
@@ -22,13 +22,13 @@ use crate::raft::Common;
 use crate::{RaftEvent, ReplicaId};
 
 impl Common {
-    /// Begins to ask the other founders, if this replica has no data and has never voted.
-    pub(crate) fn begin_founding(&mut self) {
-        let is_founder = self.log.membership().member(self.config.id).is_some();
+    /// Begins to ask the other initial members, if this replica has no data and has never voted.
+    pub(crate) fn begin_bootstrap(&mut self) {
+        let is_initial_member = self.log.membership().member(self.config.id).is_some();
         let is_new = self.log.last().index == 0 && self.vote.is_none();
         let others = BTreeSet::from_iter(self.other_voters());
-        let wait = nanos(self.config.founding_wait);
-        if is_founder && is_new && !others.is_empty() && wait > 0 && self.may_vote() {
+        let wait = nanos(self.config.bootstrap_wait);
+        if is_initial_member && is_new && !others.is_empty() && wait > 0 && self.may_vote() {
             self.standing = Standing::Bootstrapping {
                 silent: others,
                 until: self.now.monotonic + wait,
@@ -37,44 +37,44 @@ impl Common {
         }
     }
 
-    /// Every heartbeat interval: asks the founders that have not answered.
-    pub(crate) fn ask_founders(&mut self) {
+    /// Every heartbeat interval: asks the initial members that have not answered.
+    pub(crate) fn ask_initial_members(&mut self) {
         let Standing::Bootstrapping { silent, until } = self.standing.clone() else {
             return;
         };
         if self.now.monotonic >= until {
-            return self.end_founding();
+            return self.end_bootstrap();
         }
         let request = Body::RequestVote(self.pre_vote());
-        for founder in silent {
-            self.send(founder, request.clone());
+        for id in silent {
+            self.send(id, request.clone());
         }
         self.schedule_heartbeat();
     }
 
-    /// Another founder has answered, whatever it says. Its vote for this replica wouldn't count yet.
-    pub(crate) fn founder_answered(&mut self, from: ReplicaId) {
+    /// Another initial member has answered, whatever it says. Its vote for this replica wouldn't count yet.
+    pub(crate) fn initial_member_answered(&mut self, from: ReplicaId) {
         if let Standing::Bootstrapping { silent, .. } = &mut self.standing {
             silent.remove(&from);
             if silent.is_empty() {
-                self.end_founding();
+                self.end_bootstrap();
             }
         }
     }
 
-    pub(crate) fn end_founding(&mut self) {
+    pub(crate) fn end_bootstrap(&mut self) {
         if let Standing::Bootstrapping { .. } = self.standing {
             self.standing = Standing::Member;
         }
     }
 
     /// Tells a replica that asks for votes that its member is bound to another data directory, if that is committed.
-    pub(crate) fn tell_if_replaced(&mut self, to: ReplicaId, incarnation: u64) {
+    pub(crate) fn tell_if_replaced(&mut self, to: ReplicaId, directory_id: u64) {
         let membership = self.log.membership_at(self.committed);
         let member = membership.member(to);
-        if member.is_some_and(|member| !member.may_be(incarnation)) {
+        if member.is_some_and(|member| !member.may_be(directory_id)) {
             let replaced = Body::Replaced(membership.version);
-            self.send_to_directory(to, incarnation, replaced);
+            self.send_to_directory(to, directory_id, replaced);
         }
     }
 
@@ -101,11 +101,11 @@ impl Common {
         }
     }
 
-    /// Whether the committed membership has this replica's id for this data directory. An emptied directory has a new identity, so
+    /// Whether the committed membership has this replica's id for this data directory. A wiped directory has a new id, so
     /// such a membership is newer than the loss. The version is not compared: a forged one could be the highest.
     fn is_bound_here(&self) -> bool {
         let membership = self.log.membership_at(self.committed);
         let own = membership.member(self.config.id);
-        own.is_some_and(|it| it.incarnation == Some(self.config.incarnation))
+        own.is_some_and(|it| it.directory_id == Some(self.config.directory_id))
     }
 }
