@@ -35,9 +35,9 @@ impl FromRequest<Arc<Service>> for Asked {
         let content_type = request.headers().get(header::CONTENT_TYPE);
         let is_form = content_type.is_some_and(|it| it.as_bytes().starts_with(FORM.as_bytes()));
         let address = Self::parse(request.uri().query().unwrap_or_default().as_bytes());
-        let mut share = service.room.share();
+        let mut permit = service.memory.permit();
         let (mut head, body) = request.into_parts();
-        let body = body::read(&mut head.headers, body, FORM_BYTES_MAX, &mut share).await?;
+        let body = body::read(&mut head.headers, body, FORM_BYTES_MAX, &mut permit).await?;
         if !is_form && !body.is_empty() {
             // Without its parameters, the request would ask for all lines.
             return Err(Refused::bad(format!("the body must be a form ({FORM})")));

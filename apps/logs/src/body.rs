@@ -10,8 +10,8 @@ use futures_util::StreamExt;
 use tokio::time::timeout;
 
 use crate::answer::Refused;
+use crate::memory::MemoryPermit;
 use crate::port::SILENCE_MAX;
-use crate::room::Share;
 
 /// The largest request with lines, in bytes after it is decompressed.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
@@ -19,19 +19,19 @@ pub const BODY_BYTES_MAX: usize = 8 << 20;
 /// Reads a whole body. Decompresses gzip and deflate, and then removes the header that names them.
 ///
 /// # Errors
-/// If it is too large, finds no room, doesn't arrive in time, or can't be decompressed.
+/// If it is too large, finds no memory, doesn't arrive in time, or can't be decompressed.
 pub async fn read(
     headers: &mut HeaderMap,
     body: Body,
     bytes_max: usize,
-    share: &mut Share,
+    permit: &mut MemoryPermit,
 ) -> Result<Vec<u8>, Refused> {
-    let body = receive(body, bytes_max, share).await?;
+    let body = receive(body, bytes_max, permit).await?;
     let mut rest = &body[..];
     let plain = match header_value(headers, CONTENT_ENCODING)? {
         // A body of gzip may have several members. The layer of `tower-http` drops all but the first.
-        "gzip" => inflate(MultiGzDecoder::new(&mut rest), bytes_max, share)?,
-        "deflate" => inflate(ZlibDecoder::new(&mut rest), bytes_max, share)?,
+        "gzip" => inflate(MultiGzDecoder::new(&mut rest), bytes_max, permit)?,
+        "deflate" => inflate(ZlibDecoder::new(&mut rest), bytes_max, permit)?,
         _ => return Ok(body),
     };
     if !rest.is_empty() {
@@ -44,13 +44,13 @@ pub async fn read(
 fn inflate(
     mut decoder: impl Read,
     bytes_max: usize,
-    share: &mut Share,
+    permit: &mut MemoryPermit,
 ) -> Result<Vec<u8>, Refused> {
     let (mut part, mut bytes) = ([0; 16 << 10], Vec::new());
     loop {
         match decoder.read(&mut part).map_err(Refused::bad)? {
             0 => return Ok(bytes),
-            count => append(&mut bytes, &part[..count], bytes_max, share)?,
+            count => append(&mut bytes, &part[..count], bytes_max, permit)?,
         }
     }
 }
@@ -59,21 +59,25 @@ fn append(
     bytes: &mut Vec<u8>,
     part: &[u8],
     bytes_max: usize,
-    share: &mut Share,
+    permit: &mut MemoryPermit,
 ) -> Result<(), Refused> {
     if bytes.len() + part.len() > bytes_max {
         return Err(too_large(bytes_max));
     }
-    share.grow(part.len()).map_err(Refused::unavailable)?;
+    permit.grow(part.len()).map_err(Refused::unavailable)?;
     bytes.extend_from_slice(part);
     Ok(())
 }
 
-async fn receive(body: Body, bytes_max: usize, share: &mut Share) -> Result<Vec<u8>, Refused> {
+async fn receive(
+    body: Body,
+    bytes_max: usize,
+    permit: &mut MemoryPermit,
+) -> Result<Vec<u8>, Refused> {
     let read = async {
         let (mut parts, mut bytes) = (body.into_data_stream(), Vec::new());
         while let Some(part) = parts.next().await {
-            append(&mut bytes, &part.map_err(Refused::bad)?, bytes_max, share)?;
+            append(&mut bytes, &part.map_err(Refused::bad)?, bytes_max, permit)?;
         }
         Ok(bytes)
     };
@@ -84,13 +88,13 @@ async fn receive(body: Body, bytes_max: usize, share: &mut Share) -> Result<Vec<
 /// Decompresses a body that is compressed with snappy.
 ///
 /// # Errors
-/// If it is too large, finds no room, or is something else.
-pub fn decompress(body: &[u8], share: &mut Share) -> Result<Vec<u8>, Refused> {
+/// If it is too large, finds no memory, or is something else.
+pub fn decompress(body: &[u8], permit: &mut MemoryPermit) -> Result<Vec<u8>, Refused> {
     let bytes = snap::raw::decompress_len(body).map_err(Refused::bad)?;
     if bytes > BODY_BYTES_MAX {
         return Err(too_large(BODY_BYTES_MAX));
     }
-    share.grow(bytes).map_err(Refused::unavailable)?;
+    permit.grow(bytes).map_err(Refused::unavailable)?;
     let mut decoder = snap::raw::Decoder::new();
     decoder.decompress_vec(body).map_err(Refused::bad)
 }

@@ -16,8 +16,8 @@ use crate::body::BODY_BYTES_MAX;
 use crate::http::{Client, line};
 use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::{HasLeft, Keep, Logs, SelectError};
+use crate::memory::BUDGET_BYTES;
 use crate::port::Server;
-use crate::room::ROOM_BYTES;
 use crate::users::Users;
 
 /// Only a paused clock waits for so long.
@@ -126,9 +126,9 @@ async fn silent_clients_are_disconnected() {
 async fn unfinished_messages_share_a_bounded_memory() {
     let client = Client::new();
     let (now, large) = (client.service.time(), "x".repeat(200_000));
-    // The room that is left has space for one large message, as a body and as a command.
-    let mut others = client.service.room.share();
-    others.grow(ROOM_BYTES - 400_000).unwrap();
+    // The memory that is left suffices for one large message, as a body and as a command.
+    let mut others = client.service.memory.permit();
+    others.grow(BUDGET_BYTES - 400_000).unwrap();
     let half = "x".repeat(500_000);
     for head in [
         &format!("{PUSH}Content-Length: 1000000\r\n\r\n"),

@@ -16,6 +16,7 @@ mod line;
 mod logql;
 mod logs;
 mod machine;
+mod memory;
 mod otlp;
 mod parquet;
 mod port;
@@ -23,7 +24,6 @@ mod push;
 mod query;
 mod refusal;
 mod relp;
-mod room;
 mod service;
 #[cfg(test)]
 mod simulated;

@@ -29,11 +29,11 @@ pub async fn export(
     mut headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refused> {
-    let mut share = service.room.share();
-    let body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut share).await?;
+    let mut permit = service.memory.permit();
+    let body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut permit).await?;
     let (format, now) = (Format::of(&headers)?, service.time());
     let parse = move |body: &[u8]| lines::streams(format.decode(body)?, now);
-    let refusal = store(&service, body, share, parse).await?;
+    let refusal = store(&service, body, permit, parse).await?;
     let partial_success = refusal.map(|refusal| PartialSuccess {
         rejected_log_records: refusal.count() as i64,
         error_message: refusal.to_string(),

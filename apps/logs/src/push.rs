@@ -22,14 +22,14 @@ pub async fn push(
     mut headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Refused> {
-    let mut share = service.room.share();
-    let mut body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut share).await?;
+    let mut permit = service.memory.permit();
+    let mut body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut permit).await?;
     let is_json = header_value(&headers, header::CONTENT_TYPE)?.starts_with("application/json");
     if is_snappy(&headers, is_json)? {
-        body = decompress(&body, &mut share)?;
+        body = decompress(&body, &mut permit)?;
     }
     let parse = if is_json { from_json } else { from_protobuf };
-    match store(&service, body, share, parse).await? {
+    match store(&service, body, permit, parse).await? {
         // The client gives up the whole request, and its good lines are stored.
         Some(refusal) => Err(Refused::bad(refusal)),
         None => Ok(StatusCode::NO_CONTENT),
@@ -144,7 +144,7 @@ fn from_protobuf(body: &[u8]) -> Result<Streams, Refused> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::room::Room;
+    use crate::memory::MemoryBudget;
 
     #[test]
     fn both_formats_say_the_same() {
@@ -192,7 +192,7 @@ mod tests {
         // It says that it has 4 GB.
         for body in [&b"\xff\xff\xff\xff\x0f"[..], b"\x03abc"] {
             assert!(
-                decompress(body, &mut Room::new().share()).is_err(),
+                decompress(body, &mut MemoryBudget::new().permit()).is_err(),
                 "{body:?}"
             );
         }

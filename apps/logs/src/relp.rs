@@ -7,8 +7,8 @@ use tokio::io::{
 };
 use tokio::time::timeout;
 
+use crate::memory::MemoryPermit;
 use crate::port::SILENCE_MAX;
-use crate::room::Share;
 use crate::service::Service;
 use crate::syslog;
 
@@ -30,15 +30,15 @@ struct Frame {
 /// Answers one sender until it goes. It may be silent between its messages.
 ///
 /// # Errors
-/// If the connection breaks, what comes is not RELP, or a message finds no room or doesn't arrive in time.
+/// If the connection breaks, what comes is not RELP, or a message finds no memory or doesn't arrive in time.
 pub async fn serve(
     service: &Service,
     stream: impl AsyncRead + AsyncWrite + Unpin,
 ) -> io::Result<()> {
     let mut stream = BufReader::with_capacity(BUFFER_BYTES, stream);
     while !stream.fill_buf().await?.is_empty() {
-        let mut share = service.room.share();
-        let frames = timeout(SILENCE_MAX, read_together(&mut stream, &mut share)).await??;
+        let mut permit = service.memory.permit();
+        let frames = timeout(SILENCE_MAX, read_together(&mut stream, &mut permit)).await??;
         let lines = frames.iter().filter(|frame| frame.command == "syslog");
         let batches: Vec<_> = lines
             .map(|frame| syslog::batch(&frame.data, service.time()))
@@ -60,11 +60,11 @@ pub async fn serve(
 /// Reads the next message, and those that have come together with it. They are added together.
 async fn read_together(
     input: &mut BufReader<impl AsyncRead + Unpin>,
-    share: &mut Share,
+    permit: &mut MemoryPermit,
 ) -> io::Result<Vec<Frame>> {
     let (mut frames, mut bytes) = (Vec::new(), 0);
     while !input.buffer().is_empty() && frames.len() < TOGETHER_MAX && bytes < TOGETHER_BYTES_MAX {
-        let next = read(input, share).await?;
+        let next = read(input, permit).await?;
         bytes += next.as_ref().map_or(0, |frame| frame.data.len());
         frames.extend(next);
     }
@@ -91,7 +91,7 @@ fn answer(number: &str, text: &str) -> String {
 /// Reads a message: its number, a command, the length of the data, the data, and the end of the line.
 async fn read(
     input: &mut (impl AsyncBufRead + Unpin),
-    share: &mut Share,
+    permit: &mut MemoryPermit,
 ) -> io::Result<Option<Frame>> {
     let Some((number, _)) = word(input).await? else {
         return Ok(None);
@@ -107,7 +107,7 @@ async fn read(
         length.ok_or_else(|| io::Error::other("this is not RELP, or a message is too long"))?;
     let mut data = Vec::new();
     if end == b' ' {
-        data = read_data(input, length, share).await?;
+        data = read_data(input, length, permit).await?;
         input.read_u8().await?;
     }
     Ok(Some(Frame {
@@ -117,11 +117,11 @@ async fn read(
     }))
 }
 
-/// Reads the data of a message. It takes room as it arrives, and not when it is announced.
+/// Reads the data of a message. It takes memory as it arrives, and not when it is announced.
 async fn read_data(
     input: &mut (impl AsyncBufRead + Unpin),
     length: usize,
-    share: &mut Share,
+    permit: &mut MemoryPermit,
 ) -> io::Result<Vec<u8>> {
     let mut data = Vec::new();
     while data.len() < length {
@@ -130,7 +130,7 @@ async fn read_data(
         if count == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        share.grow(count).map_err(io::Error::other)?;
+        permit.grow(count).map_err(io::Error::other)?;
         data.extend_from_slice(&buffer[..count]);
         input.consume(count);
     }

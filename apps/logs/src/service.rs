@@ -17,8 +17,8 @@ use crate::files::{FORMAT, Files};
 use crate::line::{Batch, Line, Time};
 use crate::logs::{HasLeft, Keep, Logs};
 use crate::machine::{Machine, Push};
+use crate::memory::MemoryBudget;
 use crate::refusal::Refusal;
-use crate::room::Room;
 
 /// The number of requests that read lines at a time. Each may have a chunk in memory.
 const READERS_MAX: usize = 4;
@@ -31,7 +31,7 @@ pub struct Service {
     /// Tells of new lines.
     pub news: broadcast::Sender<Arc<[Line]>>,
     /// The memory for messages that are under way.
-    pub room: Room,
+    pub memory: MemoryBudget,
     keep: Keep,
     readers: Arc<Semaphore>,
     /// A permit for each byte that may be decoded at a time.
@@ -64,7 +64,7 @@ impl Service {
         Ok(Arc::new(Self {
             replica,
             news,
-            room: Room::new(),
+            memory: MemoryBudget::new(),
             keep,
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             decoders: Arc::new(Semaphore::new(BODY_BYTES_MAX)),

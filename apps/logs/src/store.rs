@@ -6,8 +6,8 @@ use little_raft::error::ProposeError;
 
 use crate::answer::Refused;
 use crate::line::{Batch, Streams};
+use crate::memory::MemoryPermit;
 use crate::refusal::Refusal;
-use crate::room::Share;
 use crate::service::{Service, name};
 
 /// Adds the lines that `parse` finds in a body, and returns those that can't be taken. The same request counts once, however often it is
@@ -18,14 +18,14 @@ use crate::service::{Service, name};
 pub async fn store(
     service: &Arc<Service>,
     body: Vec<u8>,
-    mut share: Share,
+    mut permit: MemoryPermit,
     parse: impl FnOnce(&[u8]) -> Result<Streams, Refused> + Send + 'static,
 ) -> Result<Option<Refusal>, Refused> {
     let (bytes, own) = (body.len(), Arc::clone(service));
     let prepared = service.decode(bytes, move || prepare(&own, parse(&body)?));
     let (command, refusal) = prepared.await?;
     if let Some(command) = command {
-        share.grow(command.len()).map_err(Refused::unavailable)?;
+        permit.grow(command.len()).map_err(Refused::unavailable)?;
         service.push(command).await.map_err(|error| match error {
             // A client would send it again for ever, if it were told that the group is unavailable.
             ProposeError::TooLarge { .. } => Refused::too_large(error),

@@ -18,27 +18,27 @@ use crate::http::refuse;
 /// The largest body, in bytes.
 pub const BODY_MAX: usize = 64 << 20;
 /// The most bytes of all bodies together.
-const ROOM: usize = 4 * BODY_MAX;
-/// The first bytes of each body need no room. So large calls can't keep small ones out.
+const BUDGET: usize = 4 * BODY_MAX;
+/// The first bytes of each body don't count. So large calls can't keep small ones out.
 const FREE: usize = 64 << 10;
 /// Time in which a body must have come.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The memory that all bodies share. It has a permit for each byte.
 #[derive(Clone)]
-pub struct Room(Arc<Semaphore>);
+pub struct MemoryBudget(Arc<Semaphore>);
 
-impl Default for Room {
+impl Default for MemoryBudget {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(ROOM)))
+        Self(Arc::new(Semaphore::new(BUDGET)))
     }
 }
 
-/// Reads the whole body of a call, and keeps its room until the call is answered.
-pub async fn collect(State(room): State<Room>, request: Request, next: Next) -> Response {
+/// Reads the whole body of a call, and keeps its permit until the call is answered.
+pub async fn collect(State(budget): State<MemoryBudget>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
-    match timeout(PATIENCE, room.read(body)).await {
-        Ok(Ok((body, _taken))) => next.run(Request::from_parts(parts, body.into())).await,
+    match timeout(PATIENCE, budget.read(body)).await {
+        Ok(Ok((body, _permit))) => next.run(Request::from_parts(parts, body.into())).await,
         Ok(Err((status, failure))) => refuse(status, failure),
         Err(_) => {
             let failure = invalid("the rest of the body hasn't come");
@@ -47,12 +47,12 @@ pub async fn collect(State(room): State<Room>, request: Request, next: Next) -> 
     }
 }
 
-impl Room {
+impl MemoryBudget {
     async fn read(
         &self,
         body: Body,
     ) -> Result<(Vec<u8>, SemaphorePermit<'_>), (StatusCode, Failure)> {
-        let (mut whole, mut taken) = (Vec::new(), self.take(0)?);
+        let (mut whole, mut permit) = (Vec::new(), self.take(0)?);
         let mut body = body.into_data_stream();
         while let Some(bytes) = body.next().await {
             let cut_off = |_| (StatusCode::BAD_REQUEST, invalid("the body is cut off"));
@@ -62,10 +62,10 @@ impl Room {
                 let failure = invalid(&format!("the body has more than {BODY_MAX} bytes"));
                 return Err((StatusCode::PAYLOAD_TOO_LARGE, failure));
             }
-            taken.merge(self.take(length.saturating_sub(FREE) - taken.num_permits())?);
+            permit.merge(self.take(length.saturating_sub(FREE) - permit.num_permits())?);
             whole.extend_from_slice(&bytes);
         }
-        Ok((whole, taken))
+        Ok((whole, permit))
     }
 
     fn take(&self, bytes: usize) -> Result<SemaphorePermit<'_>, (StatusCode, Failure)> {

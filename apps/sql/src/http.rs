@@ -22,7 +22,7 @@ use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use crate::bodies::{Room, collect};
+use crate::bodies::{MemoryBudget, collect};
 use crate::client::Caller;
 use crate::failure::Failure;
 use crate::file;
@@ -65,7 +65,7 @@ pub fn pages(service: Arc<Service>, token: Option<Arc<str>>) -> Router {
         .route("/v3/pipeline", post(pipeline))
         .route("/v3/cursor", post(cursor))
         .route_layer(from_fn_with_state(site.clone(), pass))
-        .route_layer(from_fn_with_state(Room::default(), collect));
+        .route_layer(from_fn_with_state(MemoryBudget::default(), collect));
     let files = Router::new()
         .route("/file", get(file::save).put(file::load))
         .route("/metrics", get(metrics));

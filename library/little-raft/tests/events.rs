@@ -286,13 +286,13 @@ fn the_records_of_all_replicas_make_one_story() {
     let first_leader_after = |before: u64| {
         until("the story has another leader", || {
             let story = record::timeline(&[1, 2, 3].map(data_dir)).ok()?;
-            assert!(story.is_sorted_by_key(|happened| happened.time));
-            story.iter().find_map(|happened| match happened.event {
+            assert!(story.is_sorted_by_key(|timed| timed.time));
+            story.iter().find_map(|timed| match timed.event {
                 Event::Raft(RaftEvent::Leadership {
                     term,
                     state: State::Leader,
                     ..
-                }) if term > before => Some((happened.replica, term)),
+                }) if term > before => Some((timed.replica, term)),
                 _ => None,
             })
         })

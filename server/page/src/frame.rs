@@ -37,7 +37,7 @@ pub struct Frame {
     pub messages: Vec<Message>,
     /// The events since the frame before.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub events: Vec<Happened>,
+    pub events: Vec<PageEvent>,
 }
 
 /// A replica at one moment.
@@ -191,9 +191,9 @@ pub struct Message {
     pub arrives: Option<f64>,
 }
 
-/// Something that has happened.
+/// An event, as the page shows it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Happened {
+pub struct PageEvent {
     /// When it happened.
     pub time: f64,
     /// The id of the replica. Without one, it's a remark on the whole group.

@@ -8,7 +8,7 @@ pub mod backup;
 pub mod command;
 pub mod config;
 pub mod data_dir;
-pub mod happened;
+pub mod events;
 pub mod metrics;
 pub mod node;
 pub mod play;

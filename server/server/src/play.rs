@@ -17,7 +17,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use little_raft::record::playback::Record;
-use little_raft::record::{self, Happened, simulated};
+use little_raft::record::{self, TimedEvent, simulated};
 use little_raft_page::answers;
 use little_raft_page::frame::Recording;
 use time::OffsetDateTime;
@@ -117,19 +117,19 @@ fn serve(recording: &Recording) -> io::Result<()> {
     })
 }
 
-fn print_timeline(timeline: &[Happened], names: &Names) -> Result<(), PlayError> {
+fn print_timeline(timeline: &[TimedEvent], names: &Names) -> Result<(), PlayError> {
     let mut out = BufWriter::new(io::stdout().lock());
-    for happened in timeline {
-        print(happened, names, &mut out)?;
+    for timed in timeline {
+        print(timed, names, &mut out)?;
     }
     Ok(out.flush()?)
 }
 
-fn print(happened: &Happened, names: &Names, out: &mut impl Write) -> io::Result<()> {
+fn print(timed: &TimedEvent, names: &Names, out: &mut impl Write) -> io::Result<()> {
     // To the millisecond, as the clocks of machines differ by more.
-    let time = i128::from(happened.time) / 1_000_000 * 1_000_000;
+    let time = i128::from(timed.time) / 1_000_000 * 1_000_000;
     let time = OffsetDateTime::from_unix_timestamp_nanos(time).map_err(io::Error::other)?;
     let time = time.format(&Rfc3339).map_err(io::Error::other)?;
-    let event = format!("{}: {}", happened.replica, happened.event);
+    let event = format!("{}: {}", timed.replica, timed.event);
     writeln!(out, "{time} {}", names.in_text(&event))
 }

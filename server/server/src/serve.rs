@@ -23,7 +23,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::door::Routers;
+use crate::api::dispatch::Routers;
 use crate::api::witness::Witness;
 use crate::api::{Api, BACKUPS_MAX, Endings, Jwt, JwtError, Simple, Tokens};
 use crate::command::MemberAttributes;

@@ -4,7 +4,7 @@
 //! everything can be followed.
 
 use little_raft_core::Message;
-use little_raft_page::frame::{self, Condition, Frame, Happened, Kind, Log, Text};
+use little_raft_page::frame::{self, Condition, Frame, Kind, Log, PageEvent, Text};
 
 use super::machine::Machine;
 use super::sentences;
@@ -20,7 +20,7 @@ pub struct Film {
     /// Frames without their messages.
     frames: Vec<Frame>,
     /// The events since the last frame.
-    events: Vec<Happened>,
+    events: Vec<PageEvent>,
     messages: Vec<Sent>,
     /// Most elections are told as in the paper, which has no pre-votes.
     has_pre_votes: bool,
@@ -64,12 +64,12 @@ impl Film {
     }
 
     fn tell(&mut self, replica: Option<u64>, (kind, text): (Kind, Text)) {
-        self.events.push(Happened {
+        self.events.push(PageEvent {
             time: self.now,
             replica: replica.map(name),
             kind,
             text,
-            ..Happened::default()
+            ..PageEvent::default()
         });
     }
 }

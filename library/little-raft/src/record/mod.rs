@@ -9,8 +9,8 @@
 //! use little_raft::record;
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! for happened in record::timeline(&["data-1", "data-2", "data-3"].map(PathBuf::from))? {
-//!     println!("{} {}: {}", happened.time, happened.replica, happened.event);
+//! for timed in record::timeline(&["data-1", "data-2", "data-3"].map(PathBuf::from))? {
+//!     println!("{} {}: {}", timed.time, timed.replica, timed.event);
 //! }
 //! # Ok(())
 //! # }
@@ -35,4 +35,4 @@ pub(crate) use files::RecordFiles;
 #[doc(hidden)]
 pub use timeline::timeline_of;
 #[cfg(feature = "wal")]
-pub use timeline::{Happened, PlayError, timeline};
+pub use timeline::{PlayError, TimedEvent, timeline};

@@ -12,10 +12,10 @@ use super::playback::Record;
 use super::player::{Differs, Step};
 use crate::event::Event;
 
-/// Something that has happened to a replica.
+/// An event of a replica, with its time.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Happened {
+pub struct TimedEvent {
     /// The time by the wall clock of the replica's machine, in nanoseconds since 1970.
     pub time: u64,
     /// The replica.
@@ -50,26 +50,26 @@ pub enum PlayError {
 ///
 /// # Errors
 /// If one of them has no record, or another version of this program has written it.
-pub fn timeline(data_dirs: &[PathBuf]) -> Result<Vec<Happened>, PlayError> {
+pub fn timeline(data_dirs: &[PathBuf]) -> Result<Vec<TimedEvent>, PlayError> {
     let records = data_dirs.iter().map(|dir| Record::read(dir));
     timeline_of(&records.collect::<Result<Vec<_>, _>>()?)
 }
 
 /// As [`timeline`], from records that were read.
 #[doc(hidden)]
-pub fn timeline_of(records: &[Record]) -> Result<Vec<Happened>, PlayError> {
+pub fn timeline_of(records: &[Record]) -> Result<Vec<TimedEvent>, PlayError> {
     let mut all = Vec::new();
     for record in records {
         let mut story = Story {
             replica: ReplicaId(0),
             slow: u64::MAX,
             writing: BTreeMap::new(),
-            happened: Vec::new(),
+            events: Vec::new(),
         };
         record.play(&mut |now, step| story.goes_on(now, &step))?;
-        all.append(&mut story.happened);
+        all.append(&mut story.events);
     }
-    all.sort_by_key(|happened| happened.time);
+    all.sort_by_key(|it| it.time);
     Ok(all)
 }
 
@@ -80,7 +80,7 @@ struct Story {
     slow: u64,
     /// When each write began that is not flushed.
     writing: BTreeMap<u64, u64>,
-    happened: Vec<Happened>,
+    events: Vec<TimedEvent>,
 }
 
 impl Story {
@@ -116,7 +116,7 @@ impl Story {
     }
 
     fn tell(&mut self, now: Now, event: Event) {
-        self.happened.push(Happened {
+        self.events.push(TimedEvent {
             time: now.wall,
             replica: self.replica,
             event,

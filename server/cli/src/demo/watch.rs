@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::StatusResponse;
-use little_raft_page::frame::Happened;
+use little_raft_page::frame::PageEvent;
 
 use super::client::Client;
 use super::replicas::{COUNT, Replicas, SEATS, State};
@@ -26,7 +26,7 @@ pub struct Stage {
     /// Whether the user may do something to the replicas.
     pub is_free: AtomicBool,
     /// The user's deeds on the page, for its timeline.
-    pub deeds: Mutex<Vec<Happened>>,
+    pub deeds: Mutex<Vec<PageEvent>>,
     writer: Mutex<Option<Writer>>,
     rates: Mutex<Rates>,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::Member;
-use little_raft_page::frame::{Condition, Frame, Happened, Part, Replica, State};
+use little_raft_page::frame::{Condition, Frame, PageEvent, Part, Replica, State};
 
 use super::members::{News, Said};
 
@@ -15,7 +15,7 @@ const SILENCE: Duration = Duration::from_millis(2500);
 #[derive(Default)]
 pub struct Known {
     replicas: BTreeMap<String, Last>,
-    events: Vec<Happened>,
+    events: Vec<PageEvent>,
 }
 
 /// The last that a replica has said.
@@ -139,9 +139,9 @@ mod tests {
     use super::*;
 
     fn said(id: &str, time: f64, term: u64, start: u64) -> Said {
-        let event = Happened {
+        let event = PageEvent {
             time,
-            ..Happened::default()
+            ..PageEvent::default()
         };
         let replica = Replica {
             id: id.into(),

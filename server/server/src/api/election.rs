@@ -75,10 +75,10 @@ impl Election for Elections {
         self.0.hub.permit(&caller, &queue(&name)).map_err(refused)?;
         let (leader, revision) = self.0.find(oldest(&name)).await?;
         let kv = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
-        let taken = connection
+        let permit = connection
             .unread
             .take_at_once(kv.key.len() + kv.value.len())?;
-        Ok(taken.until_read(LeaderResponse {
+        Ok(permit.until_read(LeaderResponse {
             header: Some(self.0.header(revision)),
             kv: Some(kv),
         }))

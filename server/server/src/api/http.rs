@@ -12,7 +12,7 @@ use little_raft_api::ETCD_VERSION;
 use serde_json::json;
 use tonic::Status;
 
-use super::door::Routers;
+use super::dispatch::Routers;
 use super::measure::Calls;
 use super::witness::Witness;
 use super::{Api, gateway, health, large_txn, vars};

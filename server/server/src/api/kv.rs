@@ -14,7 +14,7 @@ use super::callers::caller;
 use super::{Api, range_stream};
 use crate::command::command::Kind;
 use crate::port::connections::Connection;
-use crate::port::unread::{self, SMALL_BYTES_MAX, Taken};
+use crate::port::unread::{self, MemoryPermit, SMALL_BYTES_MAX};
 use crate::status::{self, refused};
 use crate::store::{self, Answer, Page, Reader, Refusal};
 
@@ -32,10 +32,10 @@ impl Kv for Api {
         }
         let is_small =
             request.range_end.is_empty() && self.reader.weigh(&request) <= SMALL_BYTES_MAX;
-        let (taken, (page, revision)) = if is_small {
-            let taken = connection.unread.take_for_keys(unread::key_kib(true)).await;
+        let (permit, (page, revision)) = if is_small {
+            let permit = connection.unread.take_for_keys(unread::key_kib(true)).await;
             let read = self.reader.range_for(&caller, &request);
-            (taken, read.map_err(refused)?)
+            (permit, read.map_err(refused)?)
         } else {
             let auth = self.reader.auth();
             let rights = auth.rights(&caller).map_err(refused)?;
@@ -49,7 +49,7 @@ impl Kv for Api {
             self.read(&connection, is_long, weigh, read).await?
         };
         let Page { kvs, more, count } = page;
-        Ok(taken.until_read(RangeResponse {
+        Ok(permit.until_read(RangeResponse {
             header: Some(self.header(revision)),
             kvs,
             more,
@@ -76,7 +76,7 @@ impl Kv for Api {
         }
         // Only one piece of it is in memory. A piece ends with a key of any size.
         let piece_bytes = store::PIECE_BYTES + self.message_bytes_max;
-        let taken = connection
+        let permit = connection
             .unread
             .take(piece_bytes as u64)
             .await?
@@ -85,7 +85,7 @@ impl Kv for Api {
         let range = range.map_err(refused)?;
         let header = self.header(range.revision());
         let pieces = range_stream::pieces(range, header, Arc::clone(&self.work), connection.origin);
-        Ok(taken.until_read(pieces))
+        Ok(permit.until_read(pieces))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
@@ -97,9 +97,9 @@ impl Kv for Api {
             .write(&connection, caller, Kind::Put(request), Some(kib))
             .await?
         {
-            (taken, Answer::Put(response)) => {
+            (permit, Answer::Put(response)) => {
                 let header = self.complete(response.header);
-                Ok(taken.until_read(PutResponse { header, ..response }))
+                Ok(permit.until_read(PutResponse { header, ..response }))
             }
             (_, answer) => unreachable!("a put answers as one: {answer:?}"),
         }
@@ -115,9 +115,9 @@ impl Kv for Api {
         let kib = unread::range_kib(request.prev_kv, &request.range_end);
         let command = Kind::DeleteRange(request);
         match self.write(&connection, caller, command, kib).await? {
-            (taken, Answer::DeleteRange(response)) => {
+            (permit, Answer::DeleteRange(response)) => {
                 let header = self.complete(response.header);
-                Ok(taken.until_read(DeleteRangeResponse { header, ..response }))
+                Ok(permit.until_read(DeleteRangeResponse { header, ..response }))
             }
             (_, answer) => unreachable!("a deletion answers as one: {answer:?}"),
         }
@@ -127,7 +127,7 @@ impl Kv for Api {
         let (connection, caller) = (connection(&request), caller(&request));
         let request = self.admit(request)?;
         store::check_txn(&request, self.txn_ops_max).map_err(refused)?;
-        let (taken, response) = if store::reads_only(&request) {
+        let (permit, response) = if store::reads_only(&request) {
             if !store::serializable(&request) {
                 self.node.barrier().await?;
             }
@@ -143,12 +143,12 @@ impl Kv for Api {
                 .write(&connection, caller, Kind::Txn(request), kib)
                 .await?
             {
-                (taken, Answer::Txn(response)) => (taken, response),
+                (permit, Answer::Txn(response)) => (permit, response),
                 (_, answer) => unreachable!("a transaction answers as one: {answer:?}"),
             }
         };
         let header = self.complete(response.header);
-        Ok(taken.until_read(TxnResponse { header, ..response }))
+        Ok(permit.until_read(TxnResponse { header, ..response }))
     }
 
     async fn compact(
@@ -171,32 +171,33 @@ impl Kv for Api {
 }
 
 impl Api {
-    /// Reads an answer once there is room for as many bytes as `weigh` returns.
+    /// Reads an answer once there is memory for as many bytes as `weigh` returns.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         connection: &Connection,
         is_long: bool,
         weigh: impl Fn(&Reader) -> u64 + Send + Sync + 'static,
         read: impl Fn(&Reader) -> Result<T, Refusal> + Send + Sync + 'static,
-    ) -> Result<(Taken, T), Status> {
-        let room = &connection.unread;
-        let (work, mut taken) = (Arc::new((weigh, read)), None::<Taken>);
+    ) -> Result<(MemoryPermit, T), Status> {
+        let budget = &connection.unread;
+        let (work, mut permit) = (Arc::new((weigh, read)), None::<MemoryPermit>);
         loop {
-            let (reader, room_now, work) = (self.reader.clone(), room.clone(), Arc::clone(&work));
+            let (reader, budget_now, work) =
+                (self.reader.clone(), budget.clone(), Arc::clone(&work));
             let done = self.work.read(connection.origin, is_long, move || {
                 let (weigh, read) = &*work;
-                // The store may have grown while this request waited for room.
+                // The store may have grown while this request waited for memory.
                 let bytes = weigh(&reader);
-                let suffices = taken.filter(|taken| taken.suffices(bytes));
-                match suffices.or_else(|| room_now.try_take(bytes)) {
-                    // The room is taken until the read has ended, even if the client has cancelled it.
-                    Some(taken) => Ok(Ok((taken, read(&reader)?))),
+                let suffices = permit.filter(|permit| permit.suffices(bytes));
+                match suffices.or_else(|| budget_now.try_take(bytes)) {
+                    // The permit is held until the read has ended, even if the client has cancelled it.
+                    Some(permit) => Ok(Ok((permit, read(&reader)?))),
                     None => Ok(Err(bytes)),
                 }
             });
             match done.await? {
                 Ok(done) => return Ok(done),
-                Err(bytes) => taken = Some(room.take(bytes).await?),
+                Err(bytes) => permit = Some(budget.take(bytes).await?),
             }
         }
     }

@@ -99,8 +99,8 @@ impl Lease for Leases {
             }));
         };
         let bytes = its_keys.iter().map(|key| key.len()).sum();
-        let taken = connection.unread.take_at_once(bytes)?;
-        Ok(taken.until_read(LeaseTimeToLiveResponse {
+        let permit = connection.unread.take_at_once(bytes)?;
+        Ok(permit.until_read(LeaseTimeToLiveResponse {
             header,
             id,
             ttl: time.left,
@@ -124,9 +124,9 @@ impl Lease for Leases {
         let listed = self
             .0
             .read(&connection, is_long, Reader::weigh_leases, list);
-        let (taken, ids) = listed.await?;
+        let (permit, ids) = listed.await?;
         let ids = ids.into_iter();
-        Ok(taken.until_read(LeaseLeasesResponse {
+        Ok(permit.until_read(LeaseLeasesResponse {
             header: Some(self.0.header(self.0.reader.revision())),
             leases: ids.map(|id| LeaseStatus { id }).collect(),
         }))

@@ -4,7 +4,7 @@ mod auth;
 mod backup;
 mod callers;
 mod cluster;
-pub mod door;
+pub mod dispatch;
 mod election;
 mod endings;
 mod gateway;
@@ -135,7 +135,7 @@ pub struct Api {
 
 impl Api {
     /// Returns the routers for all services and pages.
-    pub fn routers(self: Arc<Self>) -> door::Routers {
+    pub fn routers(self: Arc<Self>) -> dispatch::Routers {
         // The port and the gateway refuse larger messages.
         let kv =
             KvServer::from_arc(Arc::clone(&self)).max_decoding_message_size(self.message_bytes_max);

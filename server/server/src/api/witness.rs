@@ -15,7 +15,7 @@ use little_raft_api::etcdserverpb::{
 use little_raft_api::group::views_server::ViewsServer;
 use tonic::{Request, Response, Status};
 
-use super::door::Routers;
+use super::dispatch::Routers;
 use super::maintenance::standing;
 use super::views::Watched;
 use super::{backup, http};

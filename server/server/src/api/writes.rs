@@ -9,7 +9,7 @@ use super::Api;
 use crate::command::Caller;
 use crate::command::command::Kind;
 use crate::port::connections::Connection;
-use crate::port::unread::{SMALL_BYTES_MAX, Taken};
+use crate::port::unread::{MemoryPermit, SMALL_BYTES_MAX};
 use crate::status::{self, refused};
 use crate::store::{Answer, Reader};
 use crate::work::Origin;
@@ -18,19 +18,19 @@ use crate::work::Origin;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Api {
-    /// Carries out a put, a deletion or a transaction. `kib` is the room for its answer if that has only single keys.
+    /// Carries out a put, a deletion or a transaction. `kib` is the memory for its answer if that has only single keys.
     pub(super) async fn write(
         &self,
         connection: &Connection,
         caller: Caller,
         command: Kind,
         kib: Option<u32>,
-    ) -> Result<(Taken, Answer), Status> {
+    ) -> Result<(MemoryPermit, Answer), Status> {
         self.permit(&caller, &command).await?;
         self.check_quota(self.reader.cost(&command))?;
         let is_long = self.reader.is_long_command(&command);
         let is_small = || !is_long && self.reader.weigh_command(&command) <= SMALL_BYTES_MAX;
-        let taken = match kib.filter(|kib| *kib == 0 || is_small()) {
+        let permit = match kib.filter(|kib| *kib == 0 || is_small()) {
             Some(kib) => connection.unread.take_for_keys(kib).await,
             None => {
                 let weighed = command.clone();
@@ -42,7 +42,7 @@ impl Api {
             true => self.propose_long(connection.origin, caller, command).await,
             false => self.node.propose_for(caller, command).await,
         };
-        Ok((taken, answer?))
+        Ok((permit, answer?))
     }
 
     /// Checks the rights to a command before it costs anything.

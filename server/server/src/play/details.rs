@@ -1,7 +1,7 @@
 //! The moments of a run that are shown in full: those around elections.
 
 use little_raft::event::{Campaign, Event, RaftEvent};
-use little_raft::record::Happened;
+use little_raft::record::TimedEvent;
 use little_raft::status::State;
 
 /// The time before and after an election that is shown in full, in nanoseconds.
@@ -15,7 +15,7 @@ pub struct Details(Vec<(u64, u64)>);
 
 impl Details {
     /// Finds the elections in a timeline.
-    pub fn of(timeline: &[Happened]) -> Self {
+    pub fn of(timeline: &[TimedEvent]) -> Self {
         let mut spans: Vec<(u64, u64)> = Vec::new();
         let mut length = 0;
         let elections = timeline.iter().filter(|it| is_election(&it.event));

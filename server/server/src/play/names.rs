@@ -69,7 +69,7 @@ fn name_of_dir(dir: &Path) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use little_raft_page::frame::{Frame, Happened, Replica, Text};
+    use little_raft_page::frame::{Frame, PageEvent, Replica, Text};
 
     use super::*;
 
@@ -96,9 +96,9 @@ mod tests {
                 id: "a1".into(),
                 ..Replica::default()
             }],
-            events: vec![Happened {
+            events: vec![PageEvent {
                 text: text("b2"),
-                ..Happened::default()
+                ..PageEvent::default()
             }],
             ..Frame::default()
         });

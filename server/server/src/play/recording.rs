@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use little_raft::record::playback::Record;
 use little_raft::record::{self, PlayError};
-use little_raft_page::frame::{Frame, Happened, Message, Recording, Text};
+use little_raft_page::frame::{Frame, Message, PageEvent, Recording, Text};
 
 use super::details::Details;
 use super::group::{FRAMES_MAX, Group};
 use super::look::millis;
 use super::votes::Votes;
-use crate::happened::happened;
+use crate::events::page_event;
 
 /// A lost message is shown for this time, in milliseconds.
 const LOST: f64 = 100.0;
@@ -21,7 +21,7 @@ const LOST: f64 = 100.0;
 /// If another version of this program has written them.
 pub fn recording(
     records: &[Record],
-    timeline: &[record::Happened],
+    timeline: &[record::TimedEvent],
 ) -> Result<Recording, PlayError> {
     let mut group = Group::play(records, Details::of(timeline))?;
     let mut frames = std::mem::take(&mut group.frames);
@@ -31,8 +31,8 @@ pub fn recording(
         show_message(&mut frames, &message);
     }
     for event in timeline {
-        if let Some(happened) = told(event, &group.votes) {
-            tell(&mut frames, happened);
+        if let Some(shown) = told(event, &group.votes) {
+            tell(&mut frames, shown);
         }
     }
     Ok(Recording {
@@ -45,13 +45,13 @@ pub fn recording(
     })
 }
 
-fn told(event: &record::Happened, votes: &Votes) -> Option<Happened> {
-    let mut happened = happened(|| millis(event.time), event.replica, &event.event)?;
+fn told(event: &record::TimedEvent, votes: &Votes) -> Option<PageEvent> {
+    let mut shown = page_event(|| millis(event.time), event.replica, &event.event)?;
     if let Some(reason) = votes.reason(event) {
-        happened.text.en += &reason.en;
-        happened.text.zh += &reason.zh;
+        shown.text.en += &reason.en;
+        shown.text.zh += &reason.zh;
     }
-    Some(happened)
+    Some(shown)
 }
 
 /// Adds a message to each frame during which it is on its way, or to the next one if it is quicker.
@@ -65,12 +65,12 @@ fn show_message(frames: &mut VecDeque<Frame>, message: &Message) {
 }
 
 /// Adds an event to the first frame after it.
-fn tell(frames: &mut VecDeque<Frame>, happened: Happened) {
-    let at = frames.partition_point(|frame| frame.time < happened.time);
-    let is_dropped = frames.front().is_some_and(|it| happened.time < it.time) && at == 0;
+fn tell(frames: &mut VecDeque<Frame>, shown: PageEvent) {
+    let at = frames.partition_point(|frame| frame.time < shown.time);
+    let is_dropped = frames.front().is_some_and(|it| shown.time < it.time) && at == 0;
     let last = frames.len().saturating_sub(1);
     if let Some(frame) = frames.get_mut(at.min(last)).filter(|_| !is_dropped) {
-        frame.events.push(happened);
+        frame.events.push(shown);
     }
 }
 

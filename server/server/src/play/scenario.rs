@@ -23,7 +23,7 @@ const HEADER: &str = "\
 ";
 
 /// Returns the script. There is none if no leader was followed by another one, or if no dead process and no slow disk came before.
-pub fn script(recording: &Recording, timeline: &[record::Happened]) -> Option<String> {
+pub fn script(recording: &Recording, timeline: &[record::TimedEvent]) -> Option<String> {
     let (old, change) = last_change(&recording.frames)?;
     let from = old.0.max(change - BEFORE);
     let members = &recording.frames.last()?.replicas;
@@ -88,19 +88,17 @@ fn leads(replica: &Replica) -> bool {
 
 /// Returns when disks hung, and when they worked again.
 fn slow_flushes(
-    timeline: &[record::Happened],
+    timeline: &[record::TimedEvent],
     (from, until): (f64, f64),
     number: &impl Fn(&str) -> usize,
 ) -> Vec<(f64, String)> {
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
     let mut hangs = BTreeMap::<usize, Vec<(f64, f64)>>::new();
-    for happened in timeline {
-        if let Event::Flushed(took) = happened.event {
-            let end = millis(happened.time);
+    for timed in timeline {
+        if let Event::Flushed(took) = timed.event {
+            let end = millis(timed.time);
             let begin = (end - ms(took)).max(from);
-            let hangs = hangs
-                .entry(number(&happened.replica.to_string()))
-                .or_default();
+            let hangs = hangs.entry(number(&timed.replica.to_string())).or_default();
             match hangs.last_mut() {
                 // The next write waited for the same disk.
                 Some(last) if begin <= last.1 => last.1 = end,

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use little_raft_page::frame::{Condition, Frame, Happened, Message, Replica, State};
+use little_raft_page::frame::{Condition, Frame, Message, PageEvent, Replica, State};
 use little_raft_sim::{Histogram, Simulation};
 
 use super::*;
@@ -20,7 +20,7 @@ fn run(seed: u64, faults: &str) -> Recording {
     recording(&report.records, &timeline).expect("this program has written them")
 }
 
-fn events(recording: &Recording) -> impl Iterator<Item = &Happened> {
+fn events(recording: &Recording) -> impl Iterator<Item = &PageEvent> {
     recording.frames.iter().flat_map(|frame| &frame.events)
 }
 

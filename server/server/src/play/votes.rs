@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use little_raft::event::{Event, RaftEvent};
-use little_raft::record::Happened;
+use little_raft::record::TimedEvent;
 use little_raft::record::player::{self, Body, Message, VoteKind};
 use little_raft::status::State;
 use little_raft::{Position, ReplicaId};
@@ -41,11 +41,11 @@ impl Votes {
     }
 
     /// Returns what to add to the text of this event: if a leader was elected, who has voted for it.
-    pub fn reason(&self, happened: &Happened) -> Option<Text> {
-        let Event::Raft(RaftEvent::Leadership { term, state, .. }) = &happened.event else {
+    pub fn reason(&self, timed: &TimedEvent) -> Option<Text> {
+        let Event::Raft(RaftEvent::Leadership { term, state, .. }) = &timed.event else {
             return None;
         };
-        let election = self.elections.get(&(happened.replica, *term));
+        let election = self.elections.get(&(timed.replica, *term));
         let (last, voters) = election.filter(|_| *state == State::Leader)?;
         let names: Vec<String> = voters.iter().map(ToString::to_string).collect();
         let mut en = format!(

@@ -22,7 +22,7 @@ use crate::port::listener::{Listener, Stream};
 use crate::port::names::Names;
 use crate::port::tls::{self, Handshakes};
 use crate::port::unfinished::Unfinished;
-use crate::port::unread::Room;
+use crate::port::unread::MemoryBudget;
 use crate::work::Origin;
 
 /// The most open files that macOS allows when it reports no limit.
@@ -49,7 +49,7 @@ pub(crate) struct Places {
     connections: Arc<Semaphore>,
     anonymous: Arc<Anonymous>,
     unfinished: Unfinished,
-    unread: Room,
+    unread: MemoryBudget,
 }
 
 /// Raises the limit of open files as far as the system allows, and returns places for half of them. The other half
@@ -65,7 +65,7 @@ pub(crate) fn places(message_bytes_max: usize) -> Places {
         connections: Arc::new(Semaphore::new(places.min(Semaphore::MAX_PERMITS))),
         anonymous: Anonymous::new(),
         unfinished: Unfinished::new(message_bytes_max),
-        unread: Room::new(),
+        unread: MemoryBudget::new(),
     }
 }
 
@@ -165,8 +165,8 @@ pub(crate) struct Connection {
     pub login: Arc<Login>,
     /// The memory that its requests may take.
     pub unfinished: Unfinished,
-    /// The room that its answer may take.
-    pub unread: Room,
+    /// The memory that its answer may take.
+    pub unread: MemoryBudget,
     /// The common name of the client's certificate. It stands for a user.
     pub common_name: Option<Arc<str>>,
     /// Whether the client speaks TLS.

@@ -28,26 +28,26 @@ const ALL_KIB: usize = 1 << 20;
 const LARGEST_KIB: usize = 96 << 10;
 /// The KiB that the answer takes for a single key before its size is known.
 const ONE_KEY_KIB: u32 = 256;
-/// A larger answer for single keys also counts in the room of all connections.
+/// A larger answer for single keys also counts in the budget of all connections.
 pub const SMALL_BYTES_MAX: u64 = 64 << 10;
 /// Time that a request waits for the clients of other connections.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
-/// If others wait for room, a client loses its answer after reading nothing for this time. It is long enough for one whose machine,
-/// or ours, has much to do.
+/// If others wait for memory, a client loses its answer after reading nothing for this time. It is long enough for one whose
+/// machine, or ours, has much to do.
 const STALLED: Duration = Duration::from_secs(10);
 /// Time between two searches for such clients.
 const STALLED_INTERVAL: Duration = Duration::from_millis(200);
 /// An answer is handed over in pieces of this size. HTTP/2 asks for the next piece when the client has read enough.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The room for answers on one connection.
+/// The memory for unread answers on one connection.
 #[derive(Clone, Debug)]
-pub struct Room {
+pub struct MemoryBudget {
     connection: Arc<Semaphore>,
     all: Arc<Shared>,
 }
 
-/// The room that all connections share.
+/// The memory that all connections share.
 #[derive(Debug)]
 struct Shared {
     free: Arc<Semaphore>,
@@ -63,8 +63,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Room {
-    /// Creates the room of the first connection.
+impl MemoryBudget {
+    /// Creates the budget of the first connection.
     pub fn new() -> Self {
         Self {
             connection: Arc::new(Semaphore::new(CONNECTION_KIB)),
@@ -76,7 +76,7 @@ impl Room {
         }
     }
 
-    /// Creates the room of another connection.
+    /// Creates the budget of another connection.
     pub fn next(&self) -> Self {
         Self {
             connection: Arc::new(Semaphore::new(CONNECTION_KIB)),
@@ -84,36 +84,36 @@ impl Room {
         }
     }
 
-    /// Takes room for a small answer to a request for single keys. Waits until the client has read enough of earlier answers,
+    /// Takes memory for a small answer to a request for single keys. Waits until the client has read enough of earlier answers,
     /// but never for other clients.
-    pub async fn take_for_keys(&self, kib: u32) -> Taken {
+    pub async fn take_for_keys(&self, kib: u32) -> MemoryPermit {
         let connection = match kib {
             0 => None,
             kib => Some(take(&self.connection, kib as usize).await),
         };
-        Taken {
+        MemoryPermit {
             connection,
-            ..Taken::default()
+            ..MemoryPermit::default()
         }
     }
 
-    /// Takes room for an answer that is read already, and so must not wait.
+    /// Takes memory for an answer that is read already, and so must not wait.
     ///
     /// # Errors
-    /// If the answer is large, and there is no room.
-    pub fn take_at_once(&self, bytes: usize) -> Result<Taken, Status> {
+    /// If the answer is large, and the memory is used up.
+    pub fn take_at_once(&self, bytes: usize) -> Result<MemoryPermit, Status> {
         match bytes as u64 {
-            ..=SMALL_BYTES_MAX => Ok(Taken::default()),
+            ..=SMALL_BYTES_MAX => Ok(MemoryPermit::default()),
             bytes => self.try_take(bytes).ok_or_else(too_many_requests),
         }
     }
 
-    /// Takes room for an answer of so many bytes, unless it would have to wait.
-    pub fn try_take(&self, bytes: u64) -> Option<Taken> {
+    /// Takes memory for an answer of so many bytes, unless it would have to wait.
+    pub fn try_take(&self, bytes: u64) -> Option<MemoryPermit> {
         let kib = kib(bytes) as u32;
         let connection = Arc::clone(&self.connection).try_acquire_many_owned(kib);
         let shared = Arc::clone(&self.all.free).try_acquire_many_owned(kib);
-        Some(Taken {
+        Some(MemoryPermit {
             connection: Some(connection.ok()?),
             shared: Some((shared.ok()?, Arc::clone(&self.all))),
             is_for_stream: false,
@@ -124,11 +124,11 @@ impl Room {
     ///
     /// # Errors
     /// If clients of other connections need too long for that.
-    pub async fn take(&self, bytes: u64) -> Result<Taken, Status> {
+    pub async fn take(&self, bytes: u64) -> Result<MemoryPermit, Status> {
         let connection = take(&self.connection, kib(bytes)).await;
         let shared = timeout(OTHERS_TIMEOUT, self.all.take(kib(bytes))).await;
         let shared = shared.map_err(|_| too_many_requests())?;
-        Ok(Taken {
+        Ok(MemoryPermit {
             connection: Some(connection),
             shared: Some((shared, Arc::clone(&self.all))),
             is_for_stream: false,
@@ -137,13 +137,13 @@ impl Room {
 }
 
 impl Shared {
-    /// Waits until there is room. Meanwhile, clients that don't read lose their answers.
+    /// Waits until enough memory is free. Meanwhile, clients that don't read lose their answers.
     async fn take(&self, kib: usize) -> OwnedSemaphorePermit {
-        let mut taken = std::pin::pin!(take(&self.free, kib));
+        let mut permit = std::pin::pin!(take(&self.free, kib));
         let mut searches = interval(STALLED_INTERVAL);
         loop {
             tokio::select! {
-                taken = &mut taken => return taken,
+                permit = &mut permit => return permit,
                 _ = searches.tick() => self.give_up_stalled(kib),
             }
         }
@@ -158,7 +158,7 @@ impl Shared {
             }
             let mut slot = lock(slot);
             if let Some(answer) = slot.take_if(|answer| answer.is_stalled()) {
-                freed += answer.taken.kib();
+                freed += answer.permit.kib();
             }
         }
     }
@@ -168,9 +168,9 @@ fn kib(bytes: u64) -> usize {
     LARGEST_KIB.min((bytes >> 10) as usize + 1)
 }
 
-async fn take(room: &Arc<Semaphore>, kib: usize) -> OwnedSemaphorePermit {
-    let taken = Arc::clone(room).acquire_many_owned(kib as u32);
-    taken.await.expect("nobody closes it")
+async fn take(budget: &Arc<Semaphore>, kib: usize) -> OwnedSemaphorePermit {
+    let permit = Arc::clone(budget).acquire_many_owned(kib as u32);
+    permit.await.expect("nobody closes it")
 }
 
 /// Returns the KiB to take for a single key, if the answer has it.
@@ -198,16 +198,16 @@ pub fn txn_kib(request: &TxnRequest) -> Option<u32> {
     Some(sum.min(LARGEST_KIB as u32))
 }
 
-/// The room that an answer takes until it is sent or dropped.
+/// The memory that an answer takes until it is sent or dropped.
 #[derive(Debug, Default)]
-pub struct Taken {
+pub struct MemoryPermit {
     connection: Option<OwnedSemaphorePermit>,
     shared: Option<(OwnedSemaphorePermit, Arc<Shared>)>,
     is_for_stream: bool,
 }
 
-impl Taken {
-    /// Keeps all of this room after a small piece of a stream, since the next piece may be large.
+impl MemoryPermit {
+    /// Keeps all of this memory after a small piece of a stream, since the next piece may be large.
     pub fn for_stream(self) -> Self {
         Self {
             is_for_stream: true,
@@ -215,7 +215,7 @@ impl Taken {
         }
     }
 
-    /// Adds this to the answer, for [`hold`].
+    /// Adds this permit to the answer, for [`hold`].
     pub fn until_read<T>(self, answer: T) -> tonic::Response<T> {
         let mut response = tonic::Response::new(answer);
         if self.connection.is_some() {
@@ -229,7 +229,7 @@ impl Taken {
         connection.map_or(0, OwnedSemaphorePermit::num_permits)
     }
 
-    /// Returns whether an answer of so many bytes has room.
+    /// Returns whether this permit covers an answer of so many bytes.
     pub fn suffices(&self, bytes: u64) -> bool {
         self.kib() >= kib(bytes)
     }
@@ -238,24 +238,24 @@ impl Taken {
     fn resize(&mut self, bytes: usize) {
         let least = if self.is_for_stream { self.kib() } else { 0 };
         let kib = kib(bytes as u64).max(least);
-        let shared = self.shared.as_mut().map(|(taken, _)| taken);
-        for taken in self.connection.iter_mut().chain(shared) {
-            let now = taken.num_permits();
-            let room = Arc::clone(taken.semaphore());
-            let more = kib.saturating_sub(now).min(room.available_permits());
-            if let Ok(more) = room.try_acquire_many_owned(more as u32) {
-                taken.merge(more);
+        let shared = self.shared.as_mut().map(|(permit, _)| permit);
+        for permit in self.connection.iter_mut().chain(shared) {
+            let now = permit.num_permits();
+            let budget = Arc::clone(permit.semaphore());
+            let more = kib.saturating_sub(now).min(budget.available_permits());
+            if let Ok(more) = budget.try_acquire_many_owned(more as u32) {
+                permit.merge(more);
             }
-            drop(taken.split(now.saturating_sub(kib)));
+            drop(permit.split(now.saturating_sub(kib)));
         }
     }
 }
 
-/// Keeps the room of an answer until its body is sent or dropped.
+/// Keeps the permit of an answer until its body is sent or dropped.
 pub fn hold(mut response: Response) -> Response {
-    let taken = response.extensions_mut().remove::<Arc<Taken>>();
-    match taken.and_then(Arc::into_inner) {
-        Some(taken) => response.map(|body| Body::new(Held::new(body, taken))),
+    let permit = response.extensions_mut().remove::<Arc<MemoryPermit>>();
+    match permit.and_then(Arc::into_inner) {
+        Some(permit) => response.map(|body| Body::new(Held::new(body, permit))),
         None => response,
     }
 }
@@ -266,7 +266,7 @@ struct Answer {
     body: Body,
     /// The part that is encoded and not yet handed over.
     rest: Bytes,
-    taken: Taken,
+    permit: MemoryPermit,
     /// Since when it has waited for the client, unless the client waits for it.
     idle_since: Option<Instant>,
 }
@@ -288,7 +288,7 @@ impl Answer {
             match frame.into_data() {
                 // An answer is one message, or a piece of a stream, and tonic encodes it at once.
                 Ok(data) => {
-                    self.taken.resize(data.len());
+                    self.permit.resize(data.len());
                     self.rest = data;
                 }
                 Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
@@ -309,12 +309,12 @@ struct Held {
 }
 
 impl Held {
-    fn new(body: Body, taken: Taken) -> Self {
-        let shared = taken.shared.as_ref().map(|(_, shared)| Arc::clone(shared));
+    fn new(body: Body, permit: MemoryPermit) -> Self {
+        let shared = permit.shared.as_ref().map(|(_, shared)| Arc::clone(shared));
         let slot = Arc::new(Mutex::new(Some(Answer {
             body,
             rest: Bytes::new(),
-            taken,
+            permit,
             idle_since: Some(Instant::now()),
         })));
         let shared = shared.map(|shared| {
@@ -361,9 +361,9 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     /// Returns the body of an answer of so many bytes. Nobody has asked for it yet.
-    fn held(taken: Taken, bytes: u64) -> Body {
+    fn held(permit: MemoryPermit, bytes: u64) -> Body {
         let mut response = Response::new(Body::from(vec![0; bytes as usize]));
-        response.extensions_mut().insert(Arc::new(taken));
+        response.extensions_mut().insert(Arc::new(permit));
         hold(response).into_body()
     }
 
@@ -376,11 +376,13 @@ mod tests {
 
     #[tokio::test]
     async fn many_answers_fit_at_once_and_all_together_have_a_bound() {
-        let first = Room::new();
-        let connections: Vec<Room> = (0..2000).map(|_| first.next()).collect();
-        let taken = connections.iter().map_while(|room| room.try_take(MIB - 1));
-        let taken: Vec<Taken> = taken.collect();
-        assert_eq!(taken.len(), ALL_KIB / 1024);
+        let first = MemoryBudget::new();
+        let connections: Vec<MemoryBudget> = (0..2000).map(|_| first.next()).collect();
+        let permit = connections
+            .iter()
+            .map_while(|budget| budget.try_take(MIB - 1));
+        let permit: Vec<MemoryPermit> = permit.collect();
+        assert_eq!(permit.len(), ALL_KIB / 1024);
         assert!(first.try_take(0).is_none());
         first.take_for_keys(ONE_KEY_KIB).await;
     }
@@ -388,8 +390,8 @@ mod tests {
     #[tokio::test]
     async fn an_unread_piece_keeps_no_more_of_its_answer_in_memory() {
         let answer = Bytes::from(vec![0; MIB as usize]);
-        let taken = Room::new().try_take(MIB).expect("all is free");
-        let mut body = Held::new(Body::from(answer.clone()), taken);
+        let permit = MemoryBudget::new().try_take(MIB).expect("all is free");
+        let mut body = Held::new(Body::from(answer.clone()), permit);
         let piece = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
         drop(body);
         assert!(answer.is_unique());
@@ -398,12 +400,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn clients_that_read_nothing_lose_their_answers_to_those_who_wait() {
-        let (first, begun) = (Room::new(), Instant::now());
-        let taken = first.next().try_take(64 * MIB - 1);
-        let mut slow = held(taken.expect("all is free"), 32 * MIB);
+        let (first, begun) = (MemoryBudget::new(), Instant::now());
+        let permit = first.next().try_take(64 * MIB - 1);
+        let mut slow = held(permit.expect("all is free"), 32 * MIB);
         let mut bodies = Vec::new();
-        while let Some(taken) = first.next().try_take(64 * MIB - 1) {
-            bodies.push(held(taken, MIB));
+        while let Some(permit) = first.next().try_take(64 * MIB - 1) {
+            bodies.push(held(permit, MIB));
         }
         // The oldest one is read a little all the time.
         let reading = async {
@@ -414,7 +416,7 @@ mod tests {
         };
         let waits = first.next();
         tokio::select! {
-            taken = waits.take(64 * MIB - 1) => drop(taken.expect("there is room now")),
+            permit = waits.take(64 * MIB - 1) => drop(permit.expect("there is room now")),
             () = reading => unreachable!("it reads until the end"),
         }
         assert!(begun.elapsed() > STALLED, "everybody has some time");

@@ -14,12 +14,12 @@ use little_raft::event::Event;
 use little_raft::members::{Member, Role};
 use little_raft::status::{Follower, State};
 use little_raft::{ReplicaId, Status};
-use little_raft_page::frame::{self, Frame, Happened, Log, Part, Replica, Timer};
+use little_raft_page::frame::{self, Frame, Log, PageEvent, Part, Replica, Timer};
 use little_raft_page::moments::{Moments, now};
 use tokio::sync::{Notify, watch};
 
 use self::figures::Measured;
-use crate::happened::happened;
+use crate::events::page_event;
 
 /// The moments that are kept for those who come later. Each has something that has happened.
 const PAST_MAX: usize = 1000;
@@ -34,7 +34,7 @@ pub struct Views {
     /// Whether somebody watches. A busy replica tells so much that even to ask for that must cost nothing.
     is_watched: AtomicBool,
     noted: Mutex<Noted>,
-    has_happened: Notify,
+    has_events: Notify,
     moments: Moments,
     is_over: watch::Sender<bool>,
 }
@@ -42,7 +42,7 @@ pub struct Views {
 /// The news since the last look.
 #[derive(Default)]
 struct Noted {
-    events: Vec<Happened>,
+    events: Vec<PageEvent>,
     measured: Measured,
 }
 
@@ -54,7 +54,7 @@ impl Views {
             start: started(),
             is_watched: AtomicBool::new(false),
             noted: Mutex::default(),
-            has_happened: Notify::new(),
+            has_events: Notify::new(),
             moments: Moments::keeping(PAST_MAX),
             is_over: watch::Sender::new(false),
         })
@@ -65,9 +65,9 @@ impl Views {
         if self.is_watched.load(Ordering::Relaxed) {
             lock(&self.noted).measured.hear(event);
         }
-        if let Some(happened) = happened(now, self.id, event) {
-            lock(&self.noted).events.push(happened);
-            self.has_happened.notify_one();
+        if let Some(shown) = page_event(now, self.id, event) {
+            lock(&self.noted).events.push(shown);
+            self.has_events.notify_one();
         }
     }
 
@@ -87,7 +87,7 @@ impl Views {
     ) {
         let (past, now) = self.moments.watch();
         // The task may have slept since nobody watched.
-        self.has_happened.notify_one();
+        self.has_events.notify_one();
         let mut is_over = self.is_over.subscribe();
         let now = now.take_until(Box::pin(async move {
             drop(is_over.wait_for(|it| *it).await);
@@ -109,8 +109,8 @@ impl Views {
             let is_watched = self.moments.watchers() > 0;
             self.is_watched.store(is_watched, Ordering::Relaxed);
             match is_watched {
-                false => self.has_happened.notified().await,
-                true => drop(tokio::time::timeout(INTERVAL, self.has_happened.notified()).await),
+                false => self.has_events.notified().await,
+                true => drop(tokio::time::timeout(INTERVAL, self.has_events.notified()).await),
             }
             let status = status();
             let (events, figures) = {

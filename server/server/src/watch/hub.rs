@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::mailbox::Mailbox;
-use super::source::{Room, Source};
+use super::source::{Source, WatchMemoryPermit};
 use crate::command::Caller;
 use crate::store::{Edge, Events, Reader, Refusal, Wanted, one_key, span};
 
@@ -132,17 +132,17 @@ impl Hub {
         (watch, due): (i64, i64),
         wanted: &Wanted,
         next: &mut i64,
-    ) -> Result<Option<(Vec<Event>, i64, Room)>, Status> {
+    ) -> Result<Option<(Vec<Event>, i64, WatchMemoryPermit)>, Status> {
         // The hub puts only revisions into the mailbox that the store has. A page may end before them.
         let newest = self.reader.revision();
-        let Some((read, room)) = self.source.next(wanted, due.max(*next)).await? else {
+        let Some((read, memory)) = self.source.next(wanted, due.max(*next)).await? else {
             return Ok(None);
         };
         *next = (*next).max(read.upto + 1);
         if read.upto < newest {
             mailbox.put(watch, read.upto + 1);
         }
-        Ok(Some((read.events, read.upto, room)))
+        Ok(Some((read.events, read.upto, memory)))
     }
 
     /// Returns the mailbox of a new stream.

@@ -31,8 +31,8 @@ pub struct Source {
     large: Arc<Semaphore>,
 }
 
-/// The room that a large answer takes until it is dropped.
-pub type Room = Option<OwnedSemaphorePermit>;
+/// The memory that a large answer takes until it is dropped.
+pub type WatchMemoryPermit = Option<OwnedSemaphorePermit>;
 
 impl Source {
     pub fn new(reader: Reader) -> Self {
@@ -48,7 +48,11 @@ impl Source {
     ///
     /// # Errors
     /// If the store is damaged, or clients leave too many large answers unread.
-    pub async fn next(&self, wanted: &Wanted, from: i64) -> Result<Option<(Events, Room)>, Status> {
+    pub async fn next(
+        &self,
+        wanted: &Wanted,
+        from: i64,
+    ) -> Result<Option<(Events, WatchMemoryPermit)>, Status> {
         let events = self.in_turn(wanted, from, false).await?;
         let Some(bytes) = events.as_ref().map(|events| events.left_out_bytes) else {
             return Ok(None);
@@ -56,17 +60,17 @@ impl Source {
         if bytes == 0 {
             return Ok(events.map(|events| (events, None)));
         }
-        let room = self.room(bytes).await?;
+        let memory = self.take_memory(bytes).await?;
         let events = self.in_turn(wanted, from, true).await?;
-        Ok(events.map(|events| (events, Some(room))))
+        Ok(events.map(|events| (events, Some(memory))))
     }
 
-    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Status> {
+    async fn take_memory(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Status> {
         let kib = (bytes >> 10).min(LARGE_KIB) as u32;
-        let room = Arc::clone(&self.large).acquire_many_owned(kib);
-        let room = timeout(OTHERS_TIMEOUT, room).await;
-        let room = room.map_err(|_| too_much_unread())?;
-        Ok(room.expect("nobody closes it"))
+        let memory = Arc::clone(&self.large).acquire_many_owned(kib);
+        let memory = timeout(OTHERS_TIMEOUT, memory).await;
+        let memory = memory.map_err(|_| too_much_unread())?;
+        Ok(memory.expect("nobody closes it"))
     }
 
     async fn in_turn(

@@ -19,7 +19,7 @@ use tonic::{Status, Streaming};
 
 use super::hub::Hub;
 use super::mailbox::Mailbox;
-use super::source::Room;
+use super::source::WatchMemoryPermit;
 use crate::store::Wanted;
 
 /// The id in answers that belong to no watch.
@@ -53,8 +53,8 @@ pub struct Stream {
     has_all_requests: bool,
     /// The answers that are made: those to one request, or one page of events.
     answers: VecDeque<WatchResponse>,
-    /// The room that the page takes until the client asks for more.
-    room: Room,
+    /// The memory that the page takes until the client asks for more.
+    memory: WatchMemoryPermit,
 }
 
 /// The client has asked whether it has all events. Under constant writes there is no moment at which it has. So an answer is due
@@ -105,7 +105,7 @@ impl Stream {
             requests,
             has_all_requests: false,
             answers: VecDeque::new(),
-            room: None,
+            memory: None,
         };
         Box::pin(unfold(Some(stream), |stream| async {
             let mut stream = stream?;
@@ -124,7 +124,7 @@ impl Stream {
             if self.has_all_requests && self.watches.is_empty() && self.asked.is_none() {
                 return None;
             }
-            self.room = None;
+            self.memory = None;
             // The answer may wait only for the hub. Nothing else on the stream does.
             let asked = self.asked.map_or(0, |asked| asked.first);
             let done = tokio::select! {
@@ -255,7 +255,7 @@ impl Stream {
         let read = self
             .hub
             .read(&self.mailbox, due, &watch.wanted, &mut watch.next);
-        let Some((events, upto, room)) = read.await? else {
+        let Some((events, upto, memory)) = read.await? else {
             self.end_compacted(id);
             return Ok(());
         };
@@ -263,7 +263,7 @@ impl Stream {
             return Ok(());
         }
         watch.is_idle = false;
-        self.room = room;
+        self.memory = memory;
         let parts = match watch.may_split {
             true => split(events),
             false => vec![events],

@@ -102,7 +102,7 @@ async fn a_watch_goes_on_in_a_store_that_a_snapshot_has_replaced() {
 
 /// What the keys were before counts, too: a small deletion can make a large answer.
 #[tokio::test]
-async fn a_large_answer_takes_room_until_its_client_has_it() {
+async fn a_large_answer_takes_memory_until_its_client_has_it() {
     let mut copy = Copy::with_puts(1);
     copy.apply(Kind::Put(PutRequest {
         key: "key".into(),
@@ -124,9 +124,9 @@ async fn a_large_answer_takes_room_until_its_client_has_it() {
             ..wanted.clone()
         };
         let read = hub.source.next(&wanted, 2).await.unwrap();
-        let (events, room) = read.expect("nothing is compacted");
+        let (events, memory) = read.expect("nothing is compacted");
         assert_eq!((events.events.len(), events.upto), (1, 4));
-        assert_eq!(room.is_some(), is_large);
+        assert_eq!(memory.is_some(), is_large);
     }
 }
 

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use little_raft_page::answers::{About, Mode, events, files, only_from_here};
-use little_raft_page::frame::{Condition, Frame, Happened, Kind, Part, Text};
+use little_raft_page::frame::{Condition, Frame, Kind, PageEvent, Part, Text};
 use little_raft_page::moments::now;
 use serde::Deserialize;
 use serde_json::json;
@@ -162,12 +162,12 @@ async fn act(Given(stage): Given<Arc<Stage>>, Json(wish): Json<Wish>) -> Respons
     };
     let done = stage.act(deed, which);
     if let Ok(text) = &done {
-        lock(&stage.deeds).push(Happened {
+        lock(&stage.deeds).push(PageEvent {
             time: now(),
             kind: Kind::Remark,
             is_cause: matches!(deed, Deed::Kill | Deed::Pause | Deed::CutOff),
             text: text.clone(),
-            ..Happened::default()
+            ..PageEvent::default()
         });
     }
     answer(done)

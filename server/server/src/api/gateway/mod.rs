@@ -97,7 +97,7 @@ impl Gateway {
         let answer = client.client_streaming(requests, path, codec).await?;
         let (_, message, extensions) = answer.into_parts();
         let mut response = page(StatusCode::OK, to_json(&message));
-        // One of them is the room that the answer takes until it is read.
+        // One of them is the permit for the memory that the answer takes until it is read.
         *response.extensions_mut() = extensions;
         Ok(response)
     }

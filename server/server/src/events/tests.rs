@@ -116,7 +116,7 @@ fn figures(text: &str) -> Vec<&str> {
 #[test]
 fn both_languages_have_the_same_ids_positions_and_times() {
     for event in told() {
-        let told = happened(|| 1.5, ReplicaId(1), &event).expect("it is told");
+        let told = page_event(|| 1.5, ReplicaId(1), &event).expect("it is told");
         assert_eq!(told.replica.as_deref(), Some("1"));
         let Text { en, zh } = told.text;
         assert_eq!(figures(&en), figures(&zh), "{en}\n{zh}");
@@ -139,6 +139,6 @@ fn what_comes_all_the_time_is_not_told() {
         Event::Raft(RaftEvent::VoteRefused(OTHER, VoteRefusal::MayNotVote)),
     ];
     for event in constant {
-        assert_eq!(happened(|| 0.0, ReplicaId(1), &event), None, "{event}");
+        assert_eq!(page_event(|| 0.0, ReplicaId(1), &event), None, "{event}");
     }
 }

@@ -9,15 +9,19 @@ use std::time::Duration;
 use little_raft::ReplicaId;
 use little_raft::event::{Event, RaftEvent, VoteRefusal};
 use little_raft::status::State;
-use little_raft_page::frame::{Happened, Kind, Text};
+use little_raft_page::frame::{Kind, PageEvent, Text};
 
 /// A flush that takes longer is told. Heartbeats come as often, so followers begin to wait.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
 
 /// Returns what the page tells of an event. There is nothing to tell of events that come all the time, and nobody asks for their `time`.
-pub fn happened(time: impl FnOnce() -> f64, replica: ReplicaId, event: &Event) -> Option<Happened> {
+pub fn page_event(
+    time: impl FnOnce() -> f64,
+    replica: ReplicaId,
+    event: &Event,
+) -> Option<PageEvent> {
     let kind = kind(event)?;
-    Some(Happened {
+    Some(PageEvent {
         time: time(),
         replica: Some(replica.to_string()),
         kind,

@@ -31,7 +31,7 @@ pub struct Routers {
 }
 
 /// The answers and restrictions of one port.
-struct Door {
+struct Dispatcher {
     content: Content,
     grpc: Router,
     http: Router,
@@ -54,14 +54,16 @@ impl Routers {
         };
         let listened = config.client_ports.iter();
         let listened = listened.filter_map(|port| port.host.clone());
-        let door = Door {
+        let dispatcher = Dispatcher {
             content,
             grpc: self.grpc.clone(),
             http,
             access: config.access.clone(),
             own_hosts: listened.chain(config.client_hosts()).collect(),
         };
-        Router::new().fallback(answer).with_state(Arc::new(door))
+        Router::new()
+            .fallback(answer)
+            .with_state(Arc::new(dispatcher))
     }
 }
 
@@ -70,34 +72,34 @@ async fn only_grpc() -> Response {
     (StatusCode::NOT_FOUND, text).into_response()
 }
 
-async fn answer(State(door): State<Arc<Door>>, request: Request) -> Response {
+async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     let page = origin.as_ref().map(|it| it.to_str().unwrap_or_default());
-    if matches!(door.content, Content::All | Content::Grpc) && is_grpc(&request) {
+    if matches!(dispatcher.content, Content::All | Content::Grpc) && is_grpc(&request) {
         // `*` is not enough here: the name in a browser's certificate may stand for a user.
-        return match page.is_none_or(|page| door.access.origins.names(page)) {
-            true => call(&door.grpc, request).await,
+        return match page.is_none_or(|page| dispatcher.access.origins.names(page)) {
+            true => call(&dispatcher.grpc, request).await,
             false => foreign_page(),
         };
     }
-    if !door.allows_host(&request) {
+    if !dispatcher.allows_host(&request) {
         let text =
             "the Host header was unrecognized: add that name to --host-whitelist, or use TLS\n";
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
-    if page.is_some_and(|page| !door.allows_page(page, &request)) {
+    if page.is_some_and(|page| !dispatcher.allows_page(page, &request)) {
         return foreign_page();
     }
     let mut response = match *request.method() {
         // Browsers ask so whether a page may send its request.
         Method::OPTIONS => StatusCode::OK.into_response(),
-        _ => call(&door.http, request).await,
+        _ => call(&dispatcher.http, request).await,
     };
-    door.share(&mut response, origin);
+    dispatcher.share(&mut response, origin);
     response
 }
 
-impl Door {
+impl Dispatcher {
     fn allows_host(&self, request: &Request) -> bool {
         let connection = request.extensions().get::<Connection>();
         // A browser refuses a certificate that is for another name.
