@@ -74,7 +74,7 @@ async fn main() -> Result<(), Box<dyn error::Error>> {
     let replica = match arguments.next() {
         // The first three bootstrap the group.
         None => replica.members([1, 2, 3].map(at)),
-        // Any member lets others in.
+        // Any member accepts new ones.
         Some(member) => replica.join(member).address(format!("127.0.0.1:700{id}")),
     };
     let shop = replica.start(Typed(Stock::default()))?;

@@ -1,4 +1,4 @@
-//! Three replicas that speak TLS. They let in only those with a certificate of the same authority.
+//! Three replicas that speak TLS. They accept only those with a certificate of the same authority.
 mod common;
 
 use std::path::Path;

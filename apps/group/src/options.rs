@@ -17,7 +17,7 @@ pub struct ReplicaOptions {
     /// All replicas of the group with the addresses at which they hear each other, such as 1=10.0.0.1:7000,2=10.0.0.2:7000
     #[arg(long, value_delimiter = ',', value_parser = member, default_value = "1=127.0.0.1:7000")]
     pub members: Vec<(u64, String)>,
-    /// Join a group that runs already. `replace` on another machine then lets this replica in
+    /// Join a group that runs already. `replace` on another machine then accepts this replica
     #[arg(long)]
     pub join: bool,
     /// The directory for the data of this replica

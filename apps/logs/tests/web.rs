@@ -1,5 +1,5 @@
-//! The program's port: web pages can't make a browser send or read lines, and unauthenticated clients can't fill the
-//! log.
+//! The program's port: web pages can't make a browser send or read lines, and unauthenticated clients
+//! can't fill the log.
 
 #[path = "../../group/tests/common/program.rs"]
 mod program;

@@ -24,7 +24,7 @@ pub struct Config {
     /// Serve reads by leases instead of rounds of heartbeats. All replicas must have the same setting. Only safe if the
     /// clocks keep to the stated drift.
     pub leases: Option<Leases>,
-    /// How long an initial member without data waits for the others that don't answer whether the group exists already
+    /// How long an initial member without data waits for the others to say whether the group exists already
     /// (rule 13). With zero it doesn't ask.
     pub bootstrap_wait: Duration,
     /// The seed of the random election timeouts. Id and boot are mixed in, so all replicas may have the same seed.

@@ -183,8 +183,8 @@ impl Leader {
         })
     }
 
-    /// A leader that isn't able to lead has to bring the log of a successor up to date. Returns since when its disk has not
-    /// given it the entries for that, or the present time.
+    /// An elected replica that isn't able to lead has to bring the log of a successor up to date. Returns since when its
+    /// disk has not given it the entries for that, or the present time.
     fn successor_waits_since(&self, common: &Common) -> u64 {
         let members = common.log.membership();
         let waits = |id: ReplicaId, peer: &Progress| {

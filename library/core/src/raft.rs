@@ -33,10 +33,10 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// ```
 /// use little_raft_core::*;
 ///
-/// let initial_members = vec![Member::voter(1, "localhost:7001")];
+/// let members = vec![Member::voter(1, "localhost:7001")];
 /// let identity =
-///     Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5, boot: 1, initial_members: initial_members.clone() };
-/// let base = Base { membership: Membership::initial(initial_members), ..Base::default() };
+///     Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5, boot: 1, initial_members: members.clone() };
+/// let base = Base { membership: Membership::initial(members), ..Base::default() };
 /// let restored = Restored { base, ..Restored::default() };
 /// let mut raft = Raft::new(Config::new(&identity), restored, Now::default()).unwrap();
 ///

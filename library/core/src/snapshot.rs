@@ -2,8 +2,8 @@
 //! figure 13).
 //!
 //! The bytes of a snapshot don't come here. A leader knows which followers need one ([`Raft::followers`]), and the library
-//! sends it. The receiver lets a piece in if its log may begin after that snapshot, and begins there once the library has
-//! stored the whole. Upholds rule 10: a snapshot is installed as a whole or not at all.
+//! sends it. The receiver accepts a piece if its log may begin after that snapshot, and begins there once the library has
+//! stored all pieces. Upholds rule 10: a snapshot is installed as a whole or not at all.
 
 use alloc::boxed::Box;
 use core::iter;

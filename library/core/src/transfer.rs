@@ -26,7 +26,7 @@ codec_struct! {
 
 impl Leader {
     /// Starts a transfer to this voter, or to the most up-to-date one that is able to lead and in contact. Equal voters take
-    /// turns, since one may be unable to lead.
+    /// turns, since a transfer to one may fail.
     pub(crate) fn transfer_leadership(&mut self, common: &mut Common, to: Option<ReplicaId>) {
         let members = common.log.membership();
         let is_possible = |id: ReplicaId| members.may_lead(id) && to.is_none_or(|to| to == id);
@@ -46,8 +46,8 @@ impl Leader {
         }
     }
 
-    /// A leader that isn't able to lead hands over to a voter that is, and has the whole log. Not all of it need be committed:
-    /// the voters that this takes may be down.
+    /// Transfers leadership if this replica isn't able to lead, and another voter is able and has the whole log. Not all of
+    /// the log need be committed: the voters that this takes may be down.
     pub(crate) fn hand_over_if_unable_to_lead(&mut self, common: &mut Common) {
         if self.transfer.is_some() || common.is_able_to_lead() {
             return;

@@ -45,7 +45,7 @@ pub struct Builder<M> {
     witnesses: Vec<ReplicaId>,
     /// The members belong to a group to join, which may have other initial members.
     joins: bool,
-    /// The address of the member that is asked to let this replica in.
+    /// The address of the member that is asked to accept this replica.
     join_at: Option<String>,
     /// Where peers reach this replica, if it may be another address than the recorded one.
     address: Option<String>,
@@ -199,7 +199,7 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
-    /// Encrypts what replicas say to each other, and lets in only those with the right certificate. The same on every replica.
+    /// Encrypts what replicas say to each other, and accepts only those with the right certificate. The same on every replica.
     /// For the built-in cluster only. [`Tls`] needs the feature `tls`; `library/examples/tls.rs` shows how to use it.
     #[cfg(feature = "net")]
     pub fn tls(mut self, certificates: Tls) -> Self {

@@ -1,4 +1,4 @@
-//! Questions to a replica of whose cluster nothing is known yet: who it is, and whether its group lets a new replica in.
+//! Questions to a replica of whose cluster nothing is known yet: who it is, and whether its group accepts a new replica.
 
 use std::io;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub struct Newcomer {
     pub witness: bool,
 }
 
-/// The reason why a group did not let a replica in.
+/// The reason why a group did not accept a replica.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// No replica has answered.
@@ -45,7 +45,7 @@ pub fn ask(address: &str, timeout: Duration, tls: Option<&Tls>) -> io::Result<He
 /// that has answered once the newcomer is a member. If the replicas speak TLS, it needs certificates.
 ///
 /// # Errors
-/// If nobody answers within `timeout`, or the group does not let it in.
+/// If nobody answers within `timeout`, or the group does not accept it.
 pub fn ask_to_join(
     address: &str,
     newcomer: &Newcomer,

@@ -38,15 +38,15 @@ func startCluster(command []string) *cluster {
 	check(err)
 	ports := strings.Fields(string(printed))
 	c := &cluster{dir: dir}
-	var initial_members []string
+	var initialMembers []string
 	for n := range 3 {
 		m := &member{command: command, name: fmt.Sprintf("m%d", n), state: "new"}
 		m.dir, m.address, m.peer = filepath.Join(dir, m.name), "127.0.0.1:"+ports[n], "http://127.0.0.1:"+ports[n+3]
-		initial_members = append(initial_members, m.name+"="+m.peer)
+		initialMembers = append(initialMembers, m.name+"="+m.peer)
 		c.members = append(c.members, m)
 	}
 	for _, m := range c.members {
-		m.cluster = strings.Join(initial_members, ",")
+		m.cluster = strings.Join(initialMembers, ",")
 		m.start()
 	}
 	return c

@@ -387,10 +387,8 @@ async fn witness(
     let views = Views::new(config.id);
     let replica = group(config, &metrics, &views).start_witness()?;
     announce::note_names(config);
-    let names = config
-        .initial_members
-        .iter()
-        .map(|it| (it.id, it.name.clone()));
+    let members = config.initial_members.iter();
+    let names = members.map(|it| (it.id, it.name.clone()));
     let witness = Arc::new(Witness {
         replica,
         names: names.collect(),

@@ -10,8 +10,8 @@
 //!   3 -> 2      Replaced: the group knows your id by another data directory
 //! ```
 //!
-//! Members that don't answer are waited for only for [`Config::bootstrap_wait`](crate::Config::founding_wait), so one dead
-//! machine prevents no first start.
+//! Members that don't answer are waited for only for [`Config::bootstrap_wait`](crate::Config::bootstrap_wait), so one
+//! dead machine prevents no first start.
 
 use alloc::collections::BTreeSet;
 

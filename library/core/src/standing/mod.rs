@@ -107,8 +107,8 @@ impl Common {
         self.rights() == Rights::VoteAndCampaign && !self.disk.busy_since.is_some_and(hangs)
     }
 
-    /// Whether this replica can serve as a leader: it votes, has a state machine, and has room on its disk. A leader that
-    /// isn't able to lead hands leadership over at once (`transfer.rs`).
+    /// Whether this replica can serve as a leader: it votes, has a state machine, and has room on its disk. Otherwise it
+    /// transfers leadership as soon as it is elected (`transfer.rs`).
     ///
     /// Until its removal is committed, it counts as a voter. It may be the only one with that entry (thesis, section 4.2.2).
     pub(crate) fn is_able_to_lead(&self) -> bool {

@@ -13,7 +13,8 @@
 //! ask 1 "x"                    asks the leader; `answer 1` lets its state machine answer the first question
 //! read 1 r                     transfer 1 [to 2]           compact 1 5                 unreachable 1 2
 //! accepting 1 no               timing 1 10ms 100ms
-//! join 4 [witness=yes] [initial_members=1,2,3]    starts a new replica without a log, and without members unless they are given;
+//! join 4 [witness=yes] [initial_members=1,2,3]
+//!                              starts a new replica without a log, and without members unless they are given;
 //!                              `join 4 as 107` sets its data directory
 //! lost 5 except 3              only 3 keeps the committed entries from 5 on
 //!

@@ -14,7 +14,7 @@ use crate::storage::Storage;
 /// How long a member of a group to join has to say which cluster it is.
 #[cfg(feature = "net")]
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a group to join has to let this replica in.
+/// How long a group to join has to accept this replica.
 #[cfg(feature = "net")]
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -31,7 +31,7 @@ impl<M: StateMachine> Builder<M> {
         }
     }
 
-    /// Returns the cluster that has let this replica in.
+    /// Returns the cluster that has accepted this replica.
     #[cfg(feature = "net")]
     fn ask_to_join(&self, at: &str) -> Result<u64, StartError> {
         let tls = self.tls.as_ref();

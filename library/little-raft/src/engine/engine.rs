@@ -73,7 +73,7 @@ pub struct Engine<M: StateMachine> {
 
 impl<M: StateMachine> Engine<M> {
     /// Takes in one thing that happened. Any number of inputs may be given before the
-    /// [outputs](Self::take_outputs) are digest_report: what they have in common is then done once.
+    /// [outputs](Self::take_outputs) are taken: what they have in common is then done once.
     pub fn step(&mut self, now: Now, input: EngineInput<M>) {
         let now = self.clock.tick(now);
         match input {
@@ -90,7 +90,7 @@ impl<M: StateMachine> Engine<M> {
             EngineInput::Found(id, address) => self.moves.found(now, &self.raft, id, address),
             EngineInput::Refused(refused) => self.refused(refused),
             EngineInput::Skip(command) => {
-                self.propose_own(now, EntryKind::Skip, command.to_bytes())
+                self.propose_own(now, EntryKind::Skip, command.to_bytes());
             }
             EngineInput::Raft(Input::Message(message)) => self.message(now, message),
             EngineInput::Raft(input) => {

@@ -1,4 +1,4 @@
-//! A new replica that asks a member to accept itto the group.
+//! A new replica that asks a member to accept it into the group.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use crate::engine::waiting::changes::ChangeRequest;
 use crate::error::MembersError;
 use crate::pending::Answer;
 
-/// How long the group may take to let a replica in. The replica waits a little longer for the answer.
+/// How long the group may take to accept a replica. The replica waits a little longer for the answer.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ChangeRequest {
-    /// The change that lets this replica in. It ends when the replica is a member: only then does the replica start. A future
+    /// The change that adds this replica. It ends when the replica is a member: only then does the replica start. A future
     /// voter learns first, and votes once it has caught up.
     pub fn to_join(newcomer: &Member, answer: Answer<Membership, MembersError>) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! A new replica asks this one to accept itto the group.
+//! A new replica asks this one to accept it into the group.
 
 use std::time::Instant;
 

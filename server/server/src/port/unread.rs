@@ -416,7 +416,7 @@ mod tests {
         };
         let waits = first.next();
         tokio::select! {
-            permit = waits.take(64 * MIB - 1) => drop(permit.expect("there is room now")),
+            permit = waits.take(64 * MIB - 1) => drop(permit.expect("memory is free now")),
             () = reading => unreachable!("it reads until the end"),
         }
         assert!(begun.elapsed() > STALLED, "everybody has some time");

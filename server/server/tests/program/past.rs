@@ -104,7 +104,7 @@ fn p75_a_killed_member_answers_and_watches_from_where_the_others_are() {
 }
 
 #[test]
-fn p75_an_wiped_member_that_was_added_again_never_says_that_there_is_nothing() {
+fn p75_a_wiped_member_that_was_added_again_never_says_that_there_is_nothing() {
     let mut three = Server::three();
     let others = [&three[0].client_url[..], &three[1].client_url].join(",");
     // It takes a moment until the member has these and the key behind them.

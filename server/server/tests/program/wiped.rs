@@ -15,7 +15,7 @@ fn told(server: &Server, advice: &str) -> usize {
 }
 
 #[test]
-fn p51_an_wiped_replica_learns_why_nobody_listens_and_the_advice_helps() {
+fn p51_a_wiped_replica_learns_why_nobody_listens_and_the_advice_helps() {
     let mut three = Server::three();
     let urls: Vec<String> = three.iter().map(|it| it.client_url.clone()).collect();
     let (all, others) = (urls.join(","), urls[..2].join(","));

@@ -1,27 +1,27 @@
-//! Remembers what is wrong with other replicas. Each thing is told once, because it comes back with every heartbeat.
+//! Remembers the faults of other replicas. Each is reported once, because it comes back with every heartbeat.
 
 use little_raft_core::RaftEvent;
 
-/// How many are told at most. An honest group has fewer.
-const TOLD_MAX: usize = 64;
+/// The most faults that are reported. An honest group has fewer.
+const REPORTED_MAX: usize = 64;
 
-/// The events that were told.
+/// The faults that were reported.
 #[derive(Default)]
 pub(in crate::engine) struct PeerFaults {
-    told: Vec<RaftEvent>,
+    reported: Vec<RaftEvent>,
 }
 
 impl PeerFaults {
-    /// Whether the event is to be told: it is about the replica itself, or was not told before.
+    /// Whether the event is to be reported: it is about this replica, or was not reported before.
     pub(in crate::engine) fn is_news(&mut self, event: &RaftEvent) -> bool {
         let is_about_another = matches!(event, RaftEvent::Ignored(..) | RaftEvent::LostEntries(..));
         !is_about_another || self.is_new(event)
     }
 
     fn is_new(&mut self, event: &RaftEvent) -> bool {
-        let is_news = self.told.len() < TOLD_MAX && !self.told.contains(event);
+        let is_news = self.reported.len() < REPORTED_MAX && !self.reported.contains(event);
         if is_news {
-            self.told.push(event.clone());
+            self.reported.push(event.clone());
         }
         is_news
     }
@@ -43,6 +43,6 @@ mod tests {
         assert!(is_news(1, IgnoreReason::OtherRecipient));
         assert!(is_news(2, IgnoreReason::SenderDirectoryId));
         let news = (0..1_000).filter(|id| is_news(*id, IgnoreReason::FormerBoot));
-        assert!(news.count() < TOLD_MAX, "there is an end to it");
+        assert!(news.count() < REPORTED_MAX, "there is an end to it");
     }
 }

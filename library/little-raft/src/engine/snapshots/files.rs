@@ -29,7 +29,7 @@ pub struct StoredPiece {
     pub from: ReplicaId,
     /// The base of the snapshot.
     pub base: Base,
-    /// The reply. It says that the snapshot is installed once the whole is durable under its name.
+    /// The reply. It says that the snapshot is installed once all of it is durable under its name.
     pub reply: InstallSnapshotReply,
 }
 

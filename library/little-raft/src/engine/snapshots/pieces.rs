@@ -1,4 +1,4 @@
-//! A snapshot as a stream of pieces, with a checksum over the whole at its end.
+//! A snapshot as a stream of pieces, with a checksum over all of them at its end.
 
 use std::io::{self, Read, Write};
 
@@ -228,11 +228,11 @@ mod tests {
 
     fn stream(data: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
-        let mut whole = FullSnapshot {
+        let mut snapshot = FullSnapshot {
             sessions: sessions().to_bytes(),
             view: data.to_vec(),
         };
-        whole.write_to(&mut out).expect("memory takes it");
+        snapshot.write_to(&mut out).expect("memory takes it");
         out
     }
 
