@@ -29,7 +29,7 @@ pub use web::WebOptions;
 /// Time after which a command without a known outcome is given up.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The terms of each command: it may take the time of [`PATIENCE`].
+/// The options of each command: it may take the time of [`PATIENCE`].
 pub fn patiently() -> little_raft::ProposeOptions {
     little_raft::ProposeOptions::new().within(PATIENCE)
 }

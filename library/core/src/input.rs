@@ -30,9 +30,9 @@ pub enum Input {
     /// The newest messages to this peer may be lost.
     Unreachable(ReplicaId),
     /// Append this command to the log, or forward it to the leader of the present term. It then comes in a [`Write`](crate::Write)
-    /// as an entry with this number, or in [`Outputs::refused`](crate::Outputs::refused), or a message was lost.
+    /// as an entry with this number, or in [`Outputs::refused`](crate::Outputs::refused), or it was dropped on its way.
     Propose {
-        /// A number that no replica and no start uses again: see [`proposer_of`](crate::proposer_of). The numbers of one proposer
+        /// A number that no other proposal has: see [`prefix_of`](crate::prefix_of). The numbers with one prefix
         /// must rise.
         number: u64,
         /// The proposal.
@@ -62,7 +62,7 @@ pub enum Input {
     SnapshotStored(Base),
     /// Whether this replica can store new entries. If not (the disk is full), a leader refuses proposals and transfers
     /// leadership.
-    Accepting(bool),
+    HasDiskSpace(bool),
     /// Transfer leadership to this voter, or to the most up-to-date one. This does nothing unless the replica leads.
     TransferLeadership(Option<ReplicaId>),
 }
@@ -76,7 +76,7 @@ pub struct Proposal {
     pub checksum: u32,
     /// The command, or the encoded changes.
     pub payload: Bytes,
-    /// The leader appends the proposal only after the one with this number, which is of the same proposer. Zero means any time.
+    /// The leader appends the proposal only after the one with this number, which has the same prefix. Zero means any time.
     pub after: u64,
     /// The leader appends the proposal only while the membership has this version.
     pub members_version: Option<u64>,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::message::Body;
 use crate::progress::Progress;
-use crate::proposals::Proposer;
+use crate::proposals::Prefix;
 use crate::raft::Common;
 use crate::transfer::Transfer;
 use crate::{Entry, EntryKind, Position, Proposal, ReplicaId, StepDown, codec_struct};
@@ -21,8 +21,8 @@ pub(crate) struct Leader {
     pub(crate) term_start: u64,
     /// The bytes of all uncommitted entries.
     pub(crate) uncommitted_bytes: usize,
-    /// The proposers that have proposed in this term.
-    pub(crate) proposers: BTreeMap<u32, Proposer>,
+    /// The prefixes of the proposals' numbers in this term.
+    pub(crate) prefixes: BTreeMap<u32, Prefix>,
     /// The leadership transfer that is under way.
     pub(crate) transfer: Option<Transfer>,
     /// The last replica that got a TimeoutNow in this term.
@@ -39,7 +39,7 @@ pub(crate) struct Leader {
 
 codec_struct! {
     Leader {
-        progress, term_start, uncommitted_bytes, proposers, transfer, last_transferee, disk_behind, committed_at, last_at_heartbeat,
+        progress, term_start, uncommitted_bytes, prefixes, transfer, last_transferee, disk_behind, committed_at, last_at_heartbeat,
         no_priority_transfer_before
      }
 }

@@ -56,7 +56,7 @@ pub use inspect::Follower;
 pub use log::term_at;
 pub use message::Message;
 pub use output::*;
-pub use proposals::proposer_of;
+pub use proposals::prefix_of;
 pub use questions::Question;
 pub use raft::Raft;
 pub use types::*;

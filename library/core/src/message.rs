@@ -252,6 +252,8 @@ pub enum SnapshotOutcome {
 /// A proposal that a follower forwards to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Forward {
+    /// Identifies the sender's process. Unlike [`Message::boot`], it never changes while that runs.
+    pub process: u64,
     /// The number of the proposal. The leader takes only rising numbers, so it appends none twice.
     pub number: u64,
     /// The proposal.
@@ -314,7 +316,7 @@ codec_struct! {
     AppendEntriesReply { stamp, promise, is_able_to_lead, outcome }
     InstallSnapshot { number, base, content, offset, data, done }
     InstallSnapshotReply { number, outcome }
-    Forward { number, proposal }
+    Forward { process, number, proposal }
 }
 
 codec_enum! {

@@ -47,7 +47,7 @@ pub struct Outputs {
     pub pieces: Vec<(ReplicaId, Box<InstallSnapshot>)>,
     /// The replies of followers to pieces of a snapshot. [`Raft::followers`](crate::Raft::followers) says who needs one.
     pub snapshot_replies: Vec<(ReplicaId, InstallSnapshotReply)>,
-    /// News for an observer.
+    /// Events for an observer.
     pub events: Vec<RaftEvent>,
 }
 
@@ -112,7 +112,7 @@ pub struct Fetch {
 pub enum Refusal {
     /// No leader is known. Nothing was proposed. Try again after the next election.
     NoLeader,
-    /// The leader is transferring leadership. Nothing was proposed. Try again at once.
+    /// The leader is transferring leadership. Nothing was proposed. Try again soon.
     Transferring,
     /// Too many bytes are uncommitted, or too many reads wait. Nothing was proposed. Try again later.
     Busy,
@@ -122,11 +122,12 @@ pub enum Refusal {
     OtherVersion(u64),
     /// The membership can't be changed like that. Nothing was proposed.
     Change(ChangeError),
-    /// The proposal was to follow one that is not in the log. This is the proposer's last one that is, or zero. Those between it and
+    /// The proposal was to follow one that is not in the log. This is the last one with its prefix that is, or zero. Those between it and
     /// this proposal will never be appended either.
     Gap(u64),
-    /// Another replica or start has used this proposer in this term. Nothing was proposed. Try again with another proposer.
-    ProposerInUse,
+    /// Another process has used the prefix of this number in this term. No proposal with it was or will be appended for this
+    /// process. Try again with another prefix.
+    PrefixInUse,
     /// This replica is a witness and has no state machine. Nothing was proposed. Ask another replica.
     Witness,
 }
@@ -173,7 +174,7 @@ pub enum State {
     Leader,
 }
 
-/// News for an observer.
+/// An event for an observer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RaftEvent {

@@ -1,12 +1,12 @@
 //! How commands get into the log. A follower forwards them to the leader (thesis, section 6.2).
 //!
-//! Each proposal has a number, and its entry carries that number. So the proposer finds the outcome in the log, whatever becomes of
-//! the leader (rule 9). It relies on three rules that the leader keeps:
+//! Each proposal has a number, and its entry carries that number. So the replica that has proposed finds the outcome in the log,
+//! whatever becomes of the leader (safety rule 9 in `ARCHITECTURE.md`). It relies on this:
 //!
-//! 1. Only the leader of the term in which a proposal was made appends it. A [`Forward`] of an earlier term is dropped, like any
-//!    other message.
-//! 2. The leader takes only rising numbers from each proposer. So it appends no proposal twice, and none that it has refused.
-//! 3. The leader appends a proposal only after the one that it is to follow. So a lost message doesn't change the order.
+//! - Only the leader of the term in which a proposal was made appends it. A [`Forward`] of an earlier term is dropped, like any
+//!   other message.
+//! - The leader takes only rising numbers from each process. So it appends no proposal twice, and none that it has refused.
+//! - The leader appends a proposal only after the one that it is to follow. So a lost message doesn't change the order.
 
 use alloc::vec::Vec;
 
@@ -15,17 +15,16 @@ use crate::message::{Body, Forward};
 use crate::raft::{Common, Raft, ServerState};
 use crate::{Change, ChangeError, Codec, EntryKind, Proposal, Refusal, ReplicaId, codec_struct};
 
-/// Returns the proposer in the number of a proposal: its upper half. Each start of a replica draws its proposers at random, and
-/// counts in the lower half.
-pub fn proposer_of(number: u64) -> u32 {
+/// Returns the prefix of a proposal's number: its upper half. Each process draws its prefixes at random, and counts in the lower half.
+pub fn prefix_of(number: u64) -> u32 {
     (number >> 32) as u32
 }
 
-/// A leader's knowledge of one proposer, in its own term.
+/// A leader's knowledge of the numbers with one prefix, in its own term.
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Proposer {
-    /// The replica that has used it first, with its data directory and its start.
-    owner: (ReplicaId, Option<(u64, u64)>),
+pub(crate) struct Prefix {
+    /// The replica and the process that has used the prefix first.
+    owner: (ReplicaId, u64),
     /// The greatest number that was appended or refused.
     seen: u64,
     /// The greatest number that was appended.
@@ -33,7 +32,7 @@ pub(crate) struct Proposer {
 }
 
 codec_struct! {
-    Proposer { owner, seen, appended }
+    Prefix { owner, seen, appended }
 }
 
 impl Raft {
@@ -43,9 +42,15 @@ impl Raft {
         let outcome = if common.config.witness && proposal.kind != EntryKind::Membership {
             Err(Refusal::Witness)
         } else if let ServerState::Leader(leader) = &mut self.state {
-            leader.take_proposal(common, common.config.id, number, proposal)
+            let owner = (common.config.id, common.process);
+            leader.take_proposal(common, owner, number, proposal)
         } else if let Some(leader) = common.leader {
-            return common.send(leader, Body::Forward(Forward { number, proposal }));
+            let forward = Forward {
+                process: common.process,
+                number,
+                proposal,
+            };
+            return common.send(leader, Body::Forward(forward));
         } else {
             Err(Refusal::NoLeader)
         };
@@ -66,8 +71,12 @@ impl Leader {
         if !self.progress.contains_key(&from) {
             return;
         }
-        let Forward { number, proposal } = forward;
-        if let Err(refusal) = self.take_proposal(common, from, number, proposal) {
+        let Forward {
+            process,
+            number,
+            proposal,
+        } = forward;
+        if let Err(refusal) = self.take_proposal(common, (from, process), number, proposal) {
             common.send(from, Body::ForwardRefused(number, refusal));
         } else if let Some(progress) = self.progress.get_mut(&from) {
             progress.awaited_commit = common.log.last().index;
@@ -78,30 +87,29 @@ impl Leader {
     fn take_proposal(
         &mut self,
         common: &mut Common,
-        from: ReplicaId,
+        owner: (ReplicaId, u64),
         number: u64,
         proposal: Proposal,
     ) -> Result<(), Refusal> {
-        let owner = (from, common.start_of(from));
-        let proposer = self.proposers.entry(proposer_of(number));
-        let proposer = proposer.or_insert(Proposer {
+        let prefix = self.prefixes.entry(prefix_of(number));
+        let prefix = prefix.or_insert(Prefix {
             owner,
             seen: 0,
             appended: 0,
         });
-        if proposer.owner != owner {
-            return Err(Refusal::ProposerInUse);
+        if prefix.owner != owner {
+            return Err(Refusal::PrefixInUse);
         }
-        if number <= proposer.seen {
+        if number <= prefix.seen {
             return Ok(());
         }
-        proposer.seen = number;
-        if proposer.appended < proposal.after {
-            return Err(Refusal::Gap(proposer.appended));
+        prefix.seen = number;
+        if prefix.appended < proposal.after {
+            return Err(Refusal::Gap(prefix.appended));
         }
         self.append_proposal(common, number, proposal)?;
-        let proposer = self.proposers.entry(proposer_of(number));
-        proposer.and_modify(|proposer| proposer.appended = number);
+        let prefix = self.prefixes.entry(prefix_of(number));
+        prefix.and_modify(|prefix| prefix.appended = number);
         Ok(())
     }
 
@@ -112,7 +120,7 @@ impl Leader {
         number: u64,
         proposal: Proposal,
     ) -> Result<(), Refusal> {
-        if !common.accepting && !self.has_voter_able_to_lead(common) {
+        if !common.has_disk_space && !self.has_voter_able_to_lead(common) {
             return Err(Refusal::DiskFull);
         }
         if self.transfer.is_some() || !common.is_able_to_lead() {

@@ -74,6 +74,8 @@ codec_enum! {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Common {
     pub(crate) config: Config,
+    /// Tells this process from all others with the same replica id.
+    pub(crate) process: u64,
     pub(crate) now: Now,
     pub(crate) random: Random,
     /// The known data directories and starts of the other members.
@@ -111,7 +113,7 @@ pub(crate) struct Common {
     pub(crate) no_step_down_before: Option<u64>,
     pub(crate) disk: Disk,
     /// Whether there is room for new entries.
-    pub(crate) accepting: bool,
+    pub(crate) has_disk_space: bool,
     /// The last index of each batch that the state machine is applying. Invariant: rising, and above the applied index.
     pub(crate) applying: VecDeque<u64>,
     pub(crate) out: Outputs,
@@ -121,8 +123,8 @@ pub(crate) struct Common {
 
 codec_struct! {
     Common {
-        config, now, random, peers, outbox, term, vote, committed, log, standing, lost_up_to, leader, leaderless_terms, follower, reads,
-        last_contact, promised_until, election_at, heartbeat_at, own_timing, group_timing, no_step_down_before, disk, accepting,
+        config, process, now, random, peers, outbox, term, vote, committed, log, standing, lost_up_to, leader, leaderless_terms, follower, reads,
+        last_contact, promised_until, election_at, heartbeat_at, own_timing, group_timing, no_step_down_before, disk, has_disk_space,
         applying, out, reported
      }
 }
@@ -139,6 +141,7 @@ impl Raft {
         let longest_promise = config.leases.map_or(0, |leases| nanos(leases.longest));
         let log = Log::new(restored);
         let mut common = Common {
+            process: config.boot ^ config.directory_id.rotate_left(32),
             now,
             random: Random::new(&config),
             peers: BTreeMap::new(),
@@ -163,7 +166,7 @@ impl Raft {
             group_timing: None,
             no_step_down_before: None,
             disk: Disk::default(),
-            accepting: true,
+            has_disk_space: true,
             applying: VecDeque::new(),
             out: Outputs::default(),
             reported: None,
@@ -207,7 +210,7 @@ impl Raft {
             Input::SetTiming(timing) => common.set_own_timing(timing),
             Input::Compact(index) => common.compact(index),
             Input::SnapshotStored(base) => self.snapshot_stored(base),
-            Input::Accepting(accepting) => common.accepting = accepting,
+            Input::HasDiskSpace(has_disk_space) => common.has_disk_space = has_disk_space,
             Input::Unreachable(peer) => {
                 self.if_leader(|leader, _| leader.handle_unreachable(peer));
             }

@@ -145,7 +145,7 @@ impl Any {
             4 => Refusal::OtherVersion(self.number()),
             5 => Refusal::Gap(self.number()),
             6 => Refusal::Witness,
-            7 => Refusal::ProposerInUse,
+            7 => Refusal::PrefixInUse,
             _ => Refusal::Change(error),
         }
     }
@@ -230,6 +230,7 @@ impl Any {
                 },
             }),
             6 => Body::Forward(Forward {
+                process: self.number(),
                 number: self.number(),
                 proposal: self.proposal(),
             }),

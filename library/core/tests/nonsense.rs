@@ -399,6 +399,7 @@ impl Any {
                 },
             }),
             8 => Body::Forward(Forward {
+                process: self.below(2),
                 number,
                 proposal: Proposal::command(0, Bytes::from_static(b"x")),
             }),

@@ -348,7 +348,7 @@ fn fingerprints_differ_for_states_that_behave_differently() {
         ("untouched", later(0, Input::Wake)),
         ("nearer to its election", later(1_000_000, Input::Wake)),
         ("asking around", later(900_000_000, Input::Wake)),
-        ("with a full disk", later(0, Input::Accepting(false))),
+        ("with a full disk", later(0, Input::HasDiskSpace(false))),
         ("with a read", later(0, Input::Read(1))),
         (
             "with a longer log",

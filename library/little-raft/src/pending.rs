@@ -157,7 +157,7 @@ impl<T, E: Abandoned> Answer<T, E> {
 /// An [`Answer`] as the engine sees it, whatever the type of its result.
 pub trait Wait<E> {
     /// Returns the handle by which the deadline ends the wait.
-    fn limit(&self) -> Arc<dyn Limit>;
+    fn expirable(&self) -> Arc<dyn Expirable>;
     /// Sets the error with which the deadline ends the wait. At first that is [`Abandoned::abandoned`].
     fn at_deadline(&self, error: E);
     /// Whether the deadline has ended the wait.
@@ -165,7 +165,7 @@ pub trait Wait<E> {
 }
 
 impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Answer<T, E> {
-    fn limit(&self) -> Arc<dyn Limit> {
+    fn expirable(&self) -> Arc<dyn Expirable> {
         self.slot().clone()
     }
 
@@ -181,14 +181,14 @@ impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Answer<T, E> 
 }
 
 /// A wait that can be ended before its answer is there. The answer is dropped then.
-pub trait Limit: Send + Sync {
+pub trait Expirable: Send + Sync {
     /// Ends the wait, unless it has ended. Returns its user, who must be woken.
     fn expire(&self) -> Option<Listener>;
     /// Whether it has ended.
     fn is_over(&self) -> bool;
 }
 
-impl<T: Send, E: Abandoned + Send> Limit for Slot<Result<T, E>> {
+impl<T: Send, E: Abandoned + Send> Expirable for Slot<Result<T, E>> {
     fn expire(&self) -> Option<Listener> {
         let mut stage = self.lock();
         let Stage::Open(listener, at_deadline) = &mut *stage else {
@@ -318,7 +318,7 @@ mod tests {
     #[test]
     fn a_wait_that_was_ended_early_stays_ended() {
         let (answer, pending) = Answer::<u8, Gone>::new();
-        let limit = answer.limit();
+        let limit = answer.expirable();
         let waiting = thread::spawn(move || pending.wait());
         limit.expire().into_iter().for_each(Listener::wake);
         limit.expire().into_iter().for_each(Listener::wake);
@@ -326,7 +326,7 @@ mod tests {
         assert!(limit.is_over());
         answer.send(Ok(7));
         let (answer, pending) = Answer::<u8, Gone>::new();
-        let limit = answer.limit();
+        let limit = answer.expirable();
         answer.send(Ok(7));
         limit.expire().into_iter().for_each(Listener::wake);
         assert_eq!(pending.wait(), Ok(7));

@@ -1,4 +1,4 @@
-//! A command, the terms of its proposal, and its outcome.
+//! A command, the options of its proposal, and its outcome.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::session::Once;
 
-/// The terms of a proposal, for [`Replica::propose_with`](crate::Replica::propose_with).
+/// The options of a proposal, for [`Replica::propose_with`](crate::Replica::propose_with).
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -38,7 +38,7 @@ pub struct ProposeOptions {
 }
 
 impl ProposeOptions {
-    /// The terms of [`Replica::propose`](crate::Replica::propose).
+    /// The options of [`Replica::propose`](crate::Replica::propose).
     pub fn new() -> Self {
         Self::default()
     }

@@ -57,7 +57,7 @@ impl<M: StateMachine> Replica<M> {
         pending
     }
 
-    /// Proposes a command on terms of its own: in one term only, within a time, once however often it is tried. Ends with its
+    /// Proposes a command with options: in one term only, within a time, once however often it is tried. Ends with its
     /// response and its index.
     ///
     /// ```
@@ -242,7 +242,7 @@ impl<M: StateMachine> Replica<M> {
         look: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<Stale<T>, ReadError> {
         let (answer, pending) = Answer::new();
-        let out_of_contact = self.handle.runtime.board.out_of_contact();
+        let out_of_contact = self.handle.runtime.status.out_of_contact();
         let look = move |machine: &M, applied| Stale {
             value: look(machine),
             applied,
@@ -339,7 +339,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// The replica's status.
     pub fn status(&self) -> Status {
-        self.handle.runtime.board.status()
+        self.handle.runtime.status.get()
     }
 
     /// The group's time, in nanoseconds since 1970: about the [`Entry::time`](crate::Entry::time) that a command would get if it was
@@ -356,7 +356,7 @@ impl<M: StateMachine> Replica<M> {
     /// # }
     /// ```
     pub fn time(&self) -> u64 {
-        self.handle.runtime.board.time()
+        self.handle.runtime.status.time()
     }
 
     /// The group's members, as far as this replica knows.
@@ -366,7 +366,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// Watches changes of leadership and membership, and the end.
     pub fn watch_status(&self) -> StatusWatch {
-        self.handle.runtime.board.watch()
+        self.handle.runtime.status.watch()
     }
 
     /// Ends with the first status that fulfils this condition. The condition is looked at whenever this replica has done something,
@@ -395,13 +395,13 @@ impl<M: StateMachine> Replica<M> {
         &self,
         is_met: impl FnMut(&Status) -> bool + Send + 'static,
     ) -> Pending<Status, WatchEnded> {
-        self.handle.runtime.board.when(is_met)
+        self.handle.runtime.status.when(is_met)
     }
 
     /// Why it has stopped; `None` while it runs. A program should end with an error if this
     /// [is a failure](StopReason::is_failure).
     pub fn stopped(&self) -> Option<StopReason> {
-        self.handle.runtime.board.stop_reason()
+        self.handle.runtime.status.stop_reason()
     }
 
     /// Uses these timeouts from now on. All replicas should have the same.
@@ -509,8 +509,8 @@ impl<M: StateMachine> Replica<M> {
         self.handle.cluster_id
     }
 
-    /// Stops in order. A leader transfers leadership first, and waits half a second at most for that. Committed commands are
-    /// applied and answered; other operations end as stopped or unknown. The log is flushed. This ends once the directory and
+    /// Stops in order. A leader transfers leadership first, and waits half a second at most for that. The commands that the state
+    /// machine was given are applied and answered; other operations end as stopped or unknown. The log is flushed. This ends once the directory and
     /// the address are free: then the replica can be started again.
     ///
     /// ```

@@ -125,7 +125,7 @@ impl Abandoned for WatchEnded {
 ///
 /// A watcher that looks rarely misses only the states in between.
 pub struct StatusWatch {
-    board: Arc<Board>,
+    status: Arc<SharedStatus>,
     seen: u64,
     /// The last request, and the version seen before it.
     asked: Option<(Receipt<Status, WatchEnded>, u64)>,
@@ -146,10 +146,10 @@ impl StatusWatch {
             self.seen = seen;
         }
         self.asked = Some((pending.receipt(), self.seen));
-        let mut inner = self.board.lock();
+        let mut inner = self.status.lock();
         if inner.version != self.seen {
             self.seen = inner.version;
-            let status = self.board.status_in(&inner);
+            let status = self.status.status_in(&inner);
             drop(inner);
             answer.send(Ok(status));
         } else if inner.status.stopped.is_some() {
@@ -170,7 +170,7 @@ impl StatusWatch {
 }
 
 /// The place where a replica's threads publish its status, and its users read it.
-pub(crate) struct Board {
+pub(crate) struct SharedStatus {
     inner: Mutex<Inner>,
     applier: ApplierProgress,
     /// When the algorithm started, on the monotonic clock: until it hears its group, it counts the silence from there.
@@ -204,7 +204,7 @@ struct Inner {
     pace: Pace,
 }
 
-impl Board {
+impl SharedStatus {
     pub(crate) fn new(raft: &Raft, applier: ApplierProgress, time_ahead: u64) -> Self {
         let membership = raft.membership();
         let status = Status {
@@ -243,13 +243,13 @@ impl Board {
         }
     }
 
-    pub(crate) fn status(&self) -> Status {
+    pub(crate) fn get(&self) -> Status {
         self.status_in(&self.lock())
     }
 
     pub(crate) fn watch(self: &Arc<Self>) -> StatusWatch {
         StatusWatch {
-            board: self.clone(),
+            status: self.clone(),
             seen: 0,
             asked: None,
         }
@@ -433,8 +433,8 @@ mod tests {
 
     use super::*;
 
-    /// The board of a replica that has applied so much, and done nothing else since it started.
-    fn board(applied: u64) -> Arc<Board> {
+    /// The status of a replica that has applied so much, and done nothing else since it started.
+    fn shared(applied: u64) -> Arc<SharedStatus> {
         let identity = Identity {
             cluster: 1,
             replica: ReplicaId(1),
@@ -447,28 +447,28 @@ mod tests {
             applied: Arc::new(applied.into()),
             last_matching_digest: Arc::default(),
         };
-        Arc::new(Board::new(&raft.expect("it is sound"), applier, 0))
+        Arc::new(SharedStatus::new(&raft.expect("it is sound"), applier, 0))
     }
 
     #[test]
     fn what_is_applied_is_shown_as_committed() {
-        let status = board(5).status();
+        let status = shared(5).get();
         assert_eq!([status.last, status.durable, status.committed], [5; 3]);
     }
 
     #[test]
     fn those_who_stopped_waiting_are_forgotten() {
-        let board = board(0);
-        let mut waits = board.watch();
+        let shared = shared(0);
+        let mut waits = shared.watch();
         assert!(waits.next().wait().is_ok());
         let waiting = waits.next();
         for _ in 0..100 {
-            let mut watch = board.watch();
+            let mut watch = shared.watch();
             assert!(watch.next().wait().is_ok());
             drop(watch.next());
         }
-        assert_eq!(board.lock().watchers.len(), 2);
-        board.stopped(StopReason::Requested);
+        assert_eq!(shared.lock().watchers.len(), 2);
+        shared.stopped(StopReason::Requested);
         assert!(waiting.wait().is_ok());
     }
 }

@@ -263,7 +263,7 @@ fn a_snapshot_takes_the_time_it_is_given() {
 fn a_proposal_whose_condition_fails_is_not_applied() {
     let group = Group::new(3);
     let (leader, follower) = (group.leader(), group.follower());
-    let today = group.at(leader).status().term;
+    let current = group.at(leader).status().term;
     for (count, id) in (1..).zip([leader, follower]) {
         let in_term = |term| {
             response(
@@ -272,11 +272,11 @@ fn a_proposal_whose_condition_fails_is_not_applied() {
                     .propose_with("x", ProposeOptions::new().in_term(term)),
             )
         };
-        let wanted = today + 1;
+        let wanted = current + 1;
         assert_eq!(
             in_term(wanted),
-            Err(ProposeError::OtherTerm { wanted, today })
+            Err(ProposeError::OtherTerm { wanted, current })
         );
-        assert_eq!(in_term(today), Ok(count));
+        assert_eq!(in_term(current), Ok(count));
     }
 }

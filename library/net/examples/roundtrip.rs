@@ -97,6 +97,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let _ = player.tcp.set(tcp);
     }
     let forward = Forward {
+        process: 1,
         number: 1,
         proposal: Proposal::command(0, vec![7; 64].into()),
     };

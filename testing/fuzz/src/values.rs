@@ -227,7 +227,7 @@ fn refusal(u: &mut Unstructured<'_>) -> Result<Refusal> {
         Refusal::DiskFull,
         Refusal::OtherVersion(number),
         Refusal::Gap(number),
-        Refusal::ProposerInUse,
+        Refusal::PrefixInUse,
         Refusal::Witness,
     ])?
     .clone())
@@ -323,6 +323,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             outcome: snapshot_outcome(u)?,
         }),
         6 => Body::Forward(Forward {
+            process: number(u)?,
             number: number(u)?,
             proposal: proposal(u)?,
         }),

@@ -171,7 +171,7 @@ impl Replica {
     /// Advances the clock and returns the new fingerprint.
     pub(crate) fn noticing(&mut self, passed: u64) -> u64 {
         self.clock += passed;
-        self.raft.step(at(self.clock), Input::Accepting(true));
+        self.raft.step(at(self.clock), Input::HasDiskSpace(true));
         self.fingerprint()
     }
 

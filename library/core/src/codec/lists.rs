@@ -11,7 +11,7 @@ codec_enum! {
     Role as "member role" { Voter = 0, Learner = 1 }
     Refusal as "refusal" {
         NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, OtherVersion(version) = 4, Change(error) = 5, Gap(last) = 6,
-        Witness = 7, ProposerInUse = 8,
+        Witness = 7, PrefixInUse = 8,
     }
     Change as "change" {
         Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
@@ -131,7 +131,7 @@ codec_enum! {
         Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { number, proposal } = 3, Read(ticket) = 4,
         Ask(number, question) = 5, Answer(question, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
         Fetched(to, entries) = 9, SetTiming(timing) = 10, Compact(index) = 11, SnapshotStored(base) = 12,
-        Accepting(accepting) = 13, TransferLeadership(to) = 14
+        HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14
     }
     Apply as "batch" { Nothing = 0, Entries(slices) = 1, Stored { first, last } = 2 }
     RaftEvent as "event" {

@@ -114,6 +114,6 @@ impl Common {
     pub(crate) fn is_able_to_lead(&self) -> bool {
         let (id, log) = (self.config.id, &self.log);
         let votes = log.membership().is_voter(id) || log.membership_at(self.committed).is_voter(id);
-        votes && !self.config.witness && self.accepting
+        votes && !self.config.witness && self.has_disk_space
     }
 }

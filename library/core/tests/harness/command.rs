@@ -8,7 +8,7 @@
 //! state 2 [term=..] [log=..] [committed=..] [vote=..]    replica 2 starts with this state instead
 //! elect 1 [by 2 3]             1 is elected; only these voters get its messages
 //!
-//! propose 1 "x" [bytes=300] [after=w] [proposer=7]     only behind the proposal "w"; with this proposer in its number
+//! propose 1 "x" [bytes=300] [after=w] [prefix=7]     only behind the proposal "w"; with this prefix in its number
 //! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5 timing:10ms:100ms [expecting=2]
 //! ask 1 "x"                    asks the leader; `answer 1` lets its state machine answer the first question
 //! read 1 r                     transfer 1 [to 2]           compact 1 5                 unreachable 1 2
@@ -90,7 +90,7 @@ impl World {
             }
             "compact" => self.step(id(1), Input::Compact(id(2))),
             "unreachable" => self.step(id(1), Input::Unreachable(ReplicaId(id(2)))),
-            "accepting" => self.step(id(1), Input::Accepting(words.word(2) == "yes")),
+            "accepting" => self.step(id(1), Input::HasDiskSpace(words.word(2) == "yes")),
             "timing" => {
                 let (heartbeat, election) = (time(words.word(2)), time(words.word(3)));
                 let timing = Timing {
@@ -234,10 +234,10 @@ impl World {
         self.step(words.id(1), Input::Propose { number, proposal });
     }
 
-    /// Returns the number of a proposal. Each replica has a proposer of its own for each of its starts.
+    /// Returns the number of a proposal. Each replica has a prefix of its own for each of its starts.
     fn number(&self, words: &Words<'_>, ticket: u64) -> u64 {
-        let own = self.machines[&words.id(1)].proposer();
-        (words.number("proposer").unwrap_or(own) << 32) + ticket + 1
+        let own = self.machines[&words.id(1)].prefix();
+        (words.number("prefix").unwrap_or(own) << 32) + ticket + 1
     }
 
     fn change(&mut self, words: &Words<'_>) {

@@ -141,8 +141,8 @@ impl Machine {
         self.starts += 1;
     }
 
-    /// Returns the proposer of its present start.
-    pub fn proposer(&self) -> u64 {
+    /// Returns the prefix of its present start.
+    pub fn prefix(&self) -> u64 {
         (self.config.id.0 << 16) + ((self.config.directory_id % 256) << 8) + self.starts
     }
 

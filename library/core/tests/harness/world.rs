@@ -163,11 +163,11 @@ impl World {
         }
         let mut proposed = Vec::new();
         if let Some(write) = outputs.write {
-            let proposer = self.machine(id).proposer();
+            let prefix = self.machine(id).prefix();
             let own = write
                 .entries
                 .iter()
-                .filter(|it| it.proposal >> 32 == proposer);
+                .filter(|it| it.proposal >> 32 == prefix);
             proposed.extend(own.map(|it| (it.proposal, Ok(it.position))));
             let known = (before.term, before.vote.map(|vote| vote.0));
             self.say_detail(format!("{id} disk   {}", words::write(&write, known)));

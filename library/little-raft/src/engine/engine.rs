@@ -1,6 +1,6 @@
-//! The algorithm, joined to those who wait for its answers. This page is all that a replica does; the files beside it have the details.
+//! The algorithm, joined to those who wait for its answers. This file has all that a replica does, and those beside it the details.
 
-mod duties;
+mod leader_timers;
 mod setup;
 mod snapshots;
 mod users;
@@ -13,17 +13,17 @@ use little_raft_core::{
     Write,
 };
 
-use self::duties::Duties;
+use self::leader_timers::LeaderTimers;
+use crate::engine::address_changes::AddressChanges;
 use crate::engine::config::EngineConfig;
 use crate::engine::inputs::{EngineInput, TransferRequest};
 use crate::engine::log_writer::LogWork;
 use crate::engine::machine::applier::{Applied, ApplyWork, Batch};
 use crate::engine::machine::digests::DigestCommand;
 use crate::engine::machine::group_clock::GroupClock;
-use crate::engine::moves::Moves;
-use crate::engine::observed::news::News;
+use crate::engine::observed::collector::EventCollector;
 use crate::engine::outputs::{EngineOutputs, reason_to_stop};
-use crate::engine::recorded::Recorded;
+use crate::engine::recorded::RecordedRaft;
 use crate::engine::snapshots::compaction::Compaction;
 use crate::engine::snapshots::files::FileWork;
 use crate::engine::snapshots::snapshot_sender::SnapshotSender;
@@ -39,13 +39,14 @@ use crate::state_machine::StateMachine;
 
 /// The algorithm and those who wait for it. The module's documentation says how to run one.
 pub struct Engine<M: StateMachine> {
-    raft: Recorded,
+    raft: RecordedRaft,
     clock: GroupClock,
     config: EngineConfig,
 
     // The users who wait, and the deadlines of all of them.
     proposals: Proposals<M::Response>,
     reads: Reads<M>,
+    /// Calls of `Replica::ask_leader`.
     questions: Questions,
     changes: Changes,
     transfers: Vec<TransferRequest>,
@@ -56,7 +57,7 @@ pub struct Engine<M: StateMachine> {
     /// The term and its leader at the last look.
     leadership: (u64, Option<ReplicaId>),
     /// Set while this replica leads.
-    duties: Option<Duties>,
+    leader_timers: Option<LeaderTimers>,
     /// The last replica that refused this one, as long as there is no leader.
     refused: Option<Refused>,
     /// The last index that the applier was given, and its last report.
@@ -64,10 +65,10 @@ pub struct Engine<M: StateMachine> {
     applied: Applied,
     has_digests: bool,
 
-    moves: Moves,
+    address_changes: AddressChanges,
     compaction: Compaction,
     snapshot_sender: SnapshotSender,
-    news: News,
+    events: EventCollector,
     outputs: EngineOutputs<M>,
 }
 
@@ -87,14 +88,16 @@ impl<M: StateMachine> Engine<M> {
             EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
             EngineInput::PieceStored(piece) => self.piece_stored(now, piece),
             EngineInput::Reading(to, reading) => self.handle_reading(now, to, reading),
-            EngineInput::Found(id, address) => self.moves.found(now, &self.raft, id, address),
+            EngineInput::Found(id, address) => {
+                self.address_changes.found(now, &self.raft, id, address)
+            }
             EngineInput::Refused(refused) => self.refused(refused),
             EngineInput::Skip(command) => {
                 self.propose_own(now, EntryKind::Skip, command.to_bytes());
             }
             EngineInput::Raft(Input::Message(message)) => self.message(now, message),
             EngineInput::Raft(input) => {
-                self.news.look_at_input(&input);
+                self.events.look_at_input(&input);
                 self.raft.step(now, input);
             }
         }
@@ -110,9 +113,9 @@ impl<M: StateMachine> Engine<M> {
         if self.questions.repeat_at() <= now.monotonic {
             self.questions.repeat(now, &mut self.raft);
         }
-        self.do_duties(now);
-        if self.moves.deadline(&self.raft) <= now.monotonic {
-            self.record_moves(now);
+        self.fire_leader_timers(now);
+        if self.address_changes.deadline(&self.raft) <= now.monotonic {
+            self.record_address_changes(now);
         }
         self.compact(now);
     }
@@ -125,8 +128,8 @@ impl<M: StateMachine> Engine<M> {
             self.proposals.send_at(&self.raft),
             self.changes.send_at(&self.raft),
             self.questions.repeat_at(),
-            self.duties_due(),
-            self.moves.deadline(&self.raft),
+            self.leader_timers_due(),
+            self.address_changes.deadline(&self.raft),
             self.snapshot_sender.deadline(),
         ];
         deadlines.into_iter().min().unwrap_or(u64::MAX)
@@ -144,7 +147,7 @@ impl<M: StateMachine> Engine<M> {
         self.changes.look(now, &self.raft, &mut self.outputs.ended);
         // Last, so that a wait whose outcome has just become known ends with that.
         self.expire(now);
-        self.outputs.events = self.news.take(now, &self.raft, self.applied.index);
+        self.outputs.events = self.events.take(now, &self.raft, self.applied.index);
         self.outputs.record = self.raft.take_record(now);
         mem::take(&mut self.outputs)
     }
@@ -232,7 +235,7 @@ impl<M: StateMachine> Engine<M> {
             Body::AppendEntries(append) => Some(append.time),
             _ => None,
         };
-        self.news.look_at_message(now, &self.raft, &message);
+        self.events.look_at_message(now, &self.raft, &message);
         self.raft.step(now, Input::Message(message));
         // Only now is it known whether the sender leads.
         let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
@@ -251,7 +254,7 @@ impl<M: StateMachine> Engine<M> {
             _ => {}
         }
         self.outputs.stop = self.outputs.stop.take().or(reason_to_stop(&event));
-        self.news.look_at_event(event);
+        self.events.look_at_event(event);
     }
 
     fn refused(&mut self, refused: Refused) {
@@ -266,7 +269,7 @@ impl<M: StateMachine> Engine<M> {
         if mem::replace(&mut self.leadership, (term, leader)) != (term, leader) {
             self.refused.take_if(|_| leader.is_some());
             let leads = leader == Some(self.raft.config().id);
-            self.duties = leads.then(|| self.begin_duties(now));
+            self.leader_timers = leads.then(|| self.start_leader_timers(now));
             self.proposals.leader_changed();
             self.questions.repeat(now, &mut self.raft);
             self.end_transfers();

@@ -31,7 +31,7 @@ pub struct LogOutcome {
     /// Send this at once. The leader waits for it, and the algorithm need not see the flush first.
     pub acknowledgement: Option<Box<Message>>,
     /// Whether there is room, if that has changed.
-    pub accepting: Option<bool>,
+    pub has_disk_space: Option<bool>,
     /// Whether to run again after a while, also with nothing new: the storage is full, or nearly so.
     pub retry: bool,
 }
@@ -40,8 +40,8 @@ impl LogOutcome {
     /// Gives the algorithm its inputs.
     pub fn tell(&self, mut step: impl FnMut(Input)) {
         // The room is told first: if this write has filled the disk, a proposal after its answer is refused.
-        if let Some(accepting) = self.accepting {
-            step(Input::Accepting(accepting));
+        if let Some(has_disk_space) = self.has_disk_space {
+            step(Input::HasDiskSpace(has_disk_space));
         }
         if let Some(write) = self.flushed {
             step(Input::Flushed(write));
@@ -97,7 +97,7 @@ impl LogWriter {
         LogOutcome {
             flushed,
             acknowledgement: self.acknowledgement.take_if(|_| flushed.is_some()),
-            accepting: changed.then_some(!low),
+            has_disk_space: changed.then_some(!low),
             retry: low,
         }
     }
@@ -170,7 +170,7 @@ mod tests {
         assert!(!outcome.retry && outcome.acknowledgement.is_some());
         let mut inputs = Vec::new();
         outcome.tell(|input| inputs.push(input));
-        assert_eq!(inputs, [Input::Accepting(true), Input::Flushed(3)]);
+        assert_eq!(inputs, [Input::HasDiskSpace(true), Input::Flushed(3)]);
         log.run([write(4)]).expect("there still is");
         assert_eq!(*disk.written.lock().expect("no panic"), [1, 2, 3, 4]);
     }

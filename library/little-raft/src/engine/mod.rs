@@ -5,10 +5,11 @@
 //! [`PieceReader`]s of the snapshots that it sends. When the engine's [`deadline`](Engine::deadline) has come, it is
 //! [woken](Engine::wake), after all inputs from before.
 //!
-//! Nothing here reads a clock, starts a thread or takes a lock. Open `engine.rs` first. Then each folder has one subject:
+//! Nothing here reads a clock, starts a thread or waits for another one. Open `engine.rs` first. Then each folder has one subject:
 //! `waiting` (who waits for which entry), `machine` (how entries reach the state machine), `snapshots` (how a snapshot gets to a
 //! follower), `starting`, and `observed`.
 
+mod address_changes;
 mod config;
 #[expect(clippy::module_inception, reason = "the folder's main file")]
 mod engine;
@@ -16,7 +17,6 @@ mod inputs;
 mod joining;
 mod log_writer;
 mod machine;
-mod moves;
 mod observed;
 mod outputs;
 mod recorded;
@@ -44,7 +44,7 @@ pub use machine::sessions::{SessionCommand, Sessions};
 pub(crate) use machine::skips::Agreement;
 pub use machine::skips::SkipCommand;
 pub use outputs::EngineOutputs;
-pub use recorded::{Frame, Recorded, Recording, sum};
+pub use recorded::{Frame, RecordedRaft, Recording, sum};
 pub use snapshots::files::{FileWork, Files, StoredPiece};
 pub use snapshots::pieces::{FullSnapshot, PieceWriter};
 pub use snapshots::snapshot_sender::Reading;

@@ -24,7 +24,7 @@ pub struct EngineOutputs<M: StateMachine> {
     pub files: Vec<FileWork>,
     /// A part of the record of this replica, to be kept in order.
     pub record: Option<Recording>,
-    /// News for the log and the observer.
+    /// Events for the log and the observer.
     pub events: Vec<Event>,
     /// Waits that have ended.
     pub ended: EndedWaits,

@@ -24,14 +24,14 @@ pub struct Recording {
 }
 
 /// The algorithm. All that changes it goes through this.
-pub struct Recorded {
+pub struct RecordedRaft {
     raft: Raft,
     recorder: Option<Recorder>,
     /// When the next record begins if there is none now. `u64::MAX` means never.
     begins_at: u64,
 }
 
-impl Recorded {
+impl RecordedRaft {
     /// The algorithm has no record until [`record`](Self::record).
     pub fn new(raft: Raft) -> Self {
         Self {
@@ -93,7 +93,7 @@ impl Recorded {
     }
 }
 
-impl Deref for Recorded {
+impl Deref for RecordedRaft {
     type Target = Raft;
 
     fn deref(&self) -> &Raft {

@@ -6,12 +6,13 @@ use super::{Bound, Refused};
 use crate::pending::Abandoned;
 
 /// How a proposal ended, if it was not applied here. All but [`Unknown`](Self::Unknown) are definite: the command
-/// was not applied by this attempt and never will be (rule 9). They say nothing of attempts before it: see
+/// was not applied by this call and never will be (safety rule 9). They say nothing of earlier calls: see
 /// [`Session`](crate::Session) for how to try again.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// No leader was found within the proposal's time. Nothing was proposed; try again when a majority is up.
+    /// No leader took the command within its time: there was none, or it was handing over, or the outcome of earlier commands was open. It
+    /// was not applied; try again when a majority is up.
     #[error("no leader was found in time; nothing was proposed, try again once a majority is up")]
     NoLeader,
     /// No leader was found in time, and others refuse this replica. Nothing was proposed.
@@ -33,13 +34,13 @@ pub enum ProposeError {
     },
     /// It was proposed [for one term](crate::ProposeOptions::in_term), and the leader has another. It was not applied.
     #[error(
-        "the leader's term is {today}, not {wanted}; the command was not applied, look at the state again"
+        "the leader's term is {current}, not {wanted}; the command was not applied, look at the state again"
     )]
     OtherTerm {
         /// The term that was asked for.
         wanted: u64,
         /// The leader's.
-        today: u64,
+        current: u64,
     },
     /// The group does not know this session, or has forgotten it because others were used since. This attempt was not
     /// applied; whether an earlier one was can't be told any more.

@@ -26,7 +26,7 @@ impl<M: StateMachine> Runtime<M> {
     /// The leader knows the member. This replica may learn of it only now.
     fn await_expected(&self, newcomer: &Member) -> Result<(), String> {
         let end = Instant::now() + JOIN_TIMEOUT;
-        let mut watch = self.board.watch();
+        let mut watch = self.status.watch();
         loop {
             let left = end.saturating_duration_since(Instant::now());
             let Ok(Ok(status)) = watch.next().wait_timeout(left) else {

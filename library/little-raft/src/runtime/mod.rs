@@ -46,7 +46,7 @@ use crate::event::{Event, Observer};
 use crate::pending::Answer;
 use crate::skip::Notes;
 use crate::state_machine::StateMachine;
-use crate::status::{ApplierProgress, Board};
+use crate::status::{ApplierProgress, SharedStatus};
 
 /// Keeps a part of the replica's record. An error is no reason to stop.
 pub(crate) type RecordKeeper = Box<dyn FnMut(Recording) -> io::Result<()> + Send>;
@@ -72,7 +72,7 @@ pub(crate) struct Runtime<M: StateMachine> {
     apply: Queue<ApplyWork<M>>,
     files: Queue<FileWork>,
     record: Queue<Recording>,
-    pub(crate) board: Arc<Board>,
+    pub(crate) status: Arc<SharedStatus>,
     /// The size of the pieces in which snapshots are sent.
     piece_bytes: usize,
     observer: Observer,
@@ -115,7 +115,11 @@ impl<M: StateMachine> Runtime<M> {
             apply: Queue::new(OUTSIDE),
             files: Queue::new(OUTSIDE),
             record: Queue::new(OUTSIDE),
-            board: Arc::new(Board::new(engine.raft(), progress, engine.time_ahead())),
+            status: Arc::new(SharedStatus::new(
+                engine.raft(),
+                progress,
+                engine.time_ahead(),
+            )),
             piece_bytes,
             observer,
             callers: OnceLock::new(),

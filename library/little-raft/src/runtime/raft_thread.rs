@@ -98,11 +98,11 @@ impl<M: StateMachine> RaftThread<M> {
         }
         let engine = &self.engine;
         runtime
-            .board
+            .status
             .update(engine.raft(), engine.refused_by(), engine.time_ahead());
         for event in &outputs.events {
             if let Event::RoundTrip(follower, time) = event
-                && let Some(warning) = runtime.board.has_answered(*follower, *time)
+                && let Some(warning) = runtime.status.has_answered(*follower, *time)
             {
                 tracing::warn!("{warning}");
             }
@@ -123,7 +123,7 @@ impl<M: StateMachine> RaftThread<M> {
 
     /// Answers everybody who still waits, and ends all other threads.
     fn end(mut self) {
-        let reason = self.runtime.board.stop_reason();
+        let reason = self.runtime.status.stop_reason();
         self.runtime.refuse_inputs();
         let is_removed = reason == Some(StopReason::Removed);
         // Before the other threads end: one may still write a large snapshot.

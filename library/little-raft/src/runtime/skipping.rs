@@ -82,7 +82,7 @@ fn wait<M: StateMachine>(
     let begun = Instant::now();
     let (mut propose_at, mut reminded) = (begun, begun);
     while !runtime.apply.is_closed() {
-        let status = runtime.board.status();
+        let status = runtime.status.get();
         let election = status.timing.election;
         // The storage may still have other entries at indexes that are not durable.
         match read(

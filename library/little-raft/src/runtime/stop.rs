@@ -55,7 +55,7 @@ impl<M: StateMachine> Runtime<M> {
             return pending;
         }
         drop(waiting);
-        let election = self.board.status().timing.election;
+        let election = self.status.get().timing.election;
         let stop_by = clock::monotonic() + election.min(TRANSFER_MAX).as_nanos() as u64;
         let before = self.end.stop_by.fetch_min(stop_by, Ordering::AcqRel);
         if before == u64::MAX {
@@ -75,7 +75,7 @@ impl<M: StateMachine> Runtime<M> {
     pub(super) fn is_stop_due(&self) -> bool {
         let stop_by = self.stop_by();
         let is_asked = stop_by < u64::MAX;
-        is_asked && (clock::monotonic() >= stop_by || !self.board.status().has_successor())
+        is_asked && (clock::monotonic() >= stop_by || !self.status.get().has_successor())
     }
 
     /// All threads are gone, and the storage and the cluster are released.
@@ -87,13 +87,13 @@ impl<M: StateMachine> Runtime<M> {
     }
 
     fn how_it_ended(&self) -> Result<(), StopReason> {
-        let failure = self.board.stop_reason().filter(StopReason::is_failure);
+        let failure = self.status.stop_reason().filter(StopReason::is_failure);
         failure.map_or(Ok(()), Err)
     }
 
     /// Begins the end, for this reason, and does not wait for it. The first reason counts.
     pub(super) fn fail(&self, reason: StopReason) {
-        let is_first = self.board.stopped(reason.clone());
+        let is_first = self.status.stopped(reason.clone());
         self.inbox.close();
         if is_first {
             // The user's part may panic. The replica ends in order all the same.

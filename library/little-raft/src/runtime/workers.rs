@@ -46,7 +46,7 @@ pub(super) fn write_log<M: StateMachine>(
             lock(cluster).send(reply.to, reply);
         }
         if outcome.flushed.is_some() {
-            runtime.board.flushed(time);
+            runtime.status.flushed(time);
             runtime.observer.tell(&Event::Flushed(time));
         }
         timeout = if outcome.retry { RETRY_FULL } else { IDLE };
@@ -136,7 +136,7 @@ fn apply_all<M: StateMachine>(
     }
     // In an orderly end, what is committed is still applied, and answered.
     let is_failure = |reason: StopReason| reason.is_failure();
-    if !runtime.board.stop_reason().is_some_and(is_failure) {
+    if !runtime.status.stop_reason().is_some_and(is_failure) {
         applier.finish(runtime.apply.drain())?;
     }
     Ok(())

@@ -120,7 +120,11 @@ fn message(to: u64, number: u64, bytes: usize) -> Message {
         to_directory_id: Some(to),
         boot: 1,
         term: 1,
-        body: Body::Forward(Forward { number, proposal }),
+        body: Body::Forward(Forward {
+            process: 1,
+            number,
+            proposal,
+        }),
     }
 }
 

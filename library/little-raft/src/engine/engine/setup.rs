@@ -38,7 +38,7 @@ impl<M: StateMachine> Engine<M> {
             deadlines: Deadlines::default(),
             numbers,
             leadership: (0, None),
-            duties: None,
+            leader_timers: None,
             refused: None,
             applying: applied,
             applied: Applied {
@@ -46,11 +46,11 @@ impl<M: StateMachine> Engine<M> {
                 ..Applied::default()
             },
             has_digests: false,
-            moves: Moves::default(),
+            address_changes: AddressChanges::default(),
             compaction,
             snapshot_sender,
-            news: News::new(engine.is_observed, raft.membership().version),
-            raft: Recorded::new(raft),
+            events: EventCollector::new(engine.is_observed, raft.membership().version),
+            raft: RecordedRaft::new(raft),
             outputs: EngineOutputs::default(),
         })
     }

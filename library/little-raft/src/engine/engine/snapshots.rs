@@ -18,7 +18,7 @@ impl<M: StateMachine> Engine<M> {
     pub(super) fn snapshot_saved(&mut self, now: Now, base: Option<Base>) {
         self.outputs.apply.push(ApplyWork::Saved(base.clone()));
         if let Some(base) = base {
-            self.news.add(Event::SnapshotTaken(base.position));
+            self.events.add(Event::SnapshotTaken(base.position));
             self.compaction.saved(base.position.index);
             self.compact(now);
         }
@@ -49,7 +49,8 @@ impl<M: StateMachine> Engine<M> {
             .messages
             .push(self.raft.snapshot_message(from, reply));
         if is_whole {
-            self.news.add(Event::SnapshotReceived(from, base.position));
+            self.events
+                .add(Event::SnapshotReceived(from, base.position));
             let input = Input::SnapshotStored(base);
             self.raft.step(now, input);
         }
@@ -71,7 +72,7 @@ impl<M: StateMachine> Engine<M> {
         let sender = &mut self.snapshot_sender;
         for (from, reply) in replies {
             if sender.handle_reply(now, election, from, reply) {
-                self.news.add(Event::SnapshotSent(from));
+                self.events.add(Event::SnapshotSent(from));
             }
         }
         for sending in sender.run(now, election, self.raft.followers()) {
@@ -87,7 +88,7 @@ impl<M: StateMachine> Engine<M> {
 
     pub(super) fn install(&mut self, base: Base) {
         self.proposals
-            .overtaken(base.position, &mut self.outputs.ended);
+            .covered_by_snapshot(base.position, &mut self.outputs.ended);
         self.applying = self.applying.max(base.position.index);
         self.compaction.installed(base.position.index);
         self.outputs.apply.push(ApplyWork::Install(base));

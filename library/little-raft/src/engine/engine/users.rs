@@ -23,16 +23,16 @@ impl<M: StateMachine> Engine<M> {
     pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
         let deadline = after(now, submission.within.unwrap_or(self.config.timeout));
         self.deadlines
-            .add(deadline, submission.waiter.wait().limit());
-        self.news.taken_in(now, submission.given_at);
+            .add(deadline, submission.waiter.wait().expirable());
+        self.events.taken_in(now, submission.given_at);
         let ended = &mut self.outputs.ended;
         self.proposals.add(submission, ended);
         self.proposals.send(now, &mut self.raft, ended);
     }
 
     pub(super) fn proposal_refused(&mut self, now: Now, number: u64, refusal: Refusal) {
-        if refusal == Refusal::ProposerInUse {
-            self.numbers.leave(number);
+        if refusal == Refusal::PrefixInUse {
+            self.numbers.change_prefix(number);
         }
         let ended = &mut self.outputs.ended;
         self.proposals.refused(now, number, &refusal, ended);
@@ -47,7 +47,7 @@ impl<M: StateMachine> Engine<M> {
         }
         // The deadline also holds while the state machine is busy and the read is out of our hands.
         self.deadlines
-            .add(after(now, self.config.timeout), task.wait().limit());
+            .add(after(now, self.config.timeout), task.wait().expirable());
         let Some(index) = index else {
             return self.reads.add(task);
         };
@@ -83,7 +83,7 @@ impl<M: StateMachine> Engine<M> {
             return self.outputs.ended.add(move || answer.send(Err(error)));
         }
         self.deadlines
-            .add(after(now, self.config.timeout), answer.limit());
+            .add(after(now, self.config.timeout), answer.expirable());
         let number = self.numbers.take();
         self.questions
             .ask(now, &mut self.raft, number, question, answer);
@@ -91,13 +91,13 @@ impl<M: StateMachine> Engine<M> {
 
     pub(super) fn change_members(&mut self, now: Now, request: ChangeRequest) {
         self.deadlines
-            .add(after(now, request.within), request.answer.limit());
+            .add(after(now, request.within), request.answer.expirable());
         self.changes.add(now, request);
     }
 
     /// Proposes the new addresses of members that have moved. If that fails, it is tried again later.
-    pub(super) fn record_moves(&mut self, now: Now) {
-        let changes = self.moves.changes(now, &self.raft);
+    pub(super) fn record_address_changes(&mut self, now: Now) {
+        let changes = self.address_changes.changes(now, &self.raft);
         if changes.is_empty() {
             return;
         }
@@ -121,7 +121,7 @@ impl<M: StateMachine> Engine<M> {
             return self.outputs.ended.add(move || request.answer.send(outcome));
         }
         let end = after(now, 2 * self.raft.config().timing.election);
-        self.deadlines.add(end, request.answer.limit());
+        self.deadlines.add(end, request.answer.expirable());
         self.raft.step(now, Input::TransferLeadership(request.to));
         self.transfers.push(request);
         self.end_transfers();
@@ -167,8 +167,7 @@ impl<M: StateMachine> Engine<M> {
         }
     }
 
-    /// The end: gives all waits that can be ended as far as rule 9 allows. Proposals that a leader may have end as unknown when the
-    /// engine is dropped.
+    /// The end: gives all waits that can be ended as far as rule 9 allows.
     pub fn stop(&mut self, is_removed: bool) -> EndedWaits {
         let mut ended = mem::take(&mut self.outputs.ended);
         self.proposals.stop(&mut ended);

@@ -211,7 +211,7 @@ impl<M: StateMachine> Applier<M> {
         };
         match work {
             ApplyWork::Batch(mut batch) if self.until_install.is_some() => {
-                overtaken(&mut batch.waiters)
+                covered_by_snapshot(&mut batch.waiters)
             }
             ApplyWork::Batch(batch) => {
                 done.applied = Some(self.apply_batch(batch)?);
@@ -341,7 +341,7 @@ impl<M: StateMachine> Applier<M> {
                     let entries = match self.stored(next, last) {
                         Err(StorageError::Compacted(_)) => {
                             self.await_install();
-                            overtaken(&mut waiters);
+                            covered_by_snapshot(&mut waiters);
                             break;
                         }
                         entries => entries?,
@@ -530,7 +530,7 @@ impl<M: StateMachine> Applier<M> {
 }
 
 /// Ends the waits for entries that a snapshot takes the place of.
-fn overtaken<R>(waiters: &mut Waiting<R>) {
+fn covered_by_snapshot<R>(waiters: &mut Waiting<R>) {
     for (_, waiter) in waiters.drain(..) {
         waiter.fail(ProposeError::Unknown(UnknownCause::Snapshot));
     }

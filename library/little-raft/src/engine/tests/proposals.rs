@@ -1,7 +1,7 @@
 //! The fate of a follower's commands, with leaders that these tests play by hand (rule 9).
 
 use little_raft_core::message::Forward;
-use little_raft_core::{Refusal, proposer_of};
+use little_raft_core::{Refusal, prefix_of};
 
 use super::*;
 
@@ -52,17 +52,21 @@ impl Follower {
     /// The leader sends these proposals as entries, and has committed up to this index.
     fn append(&mut self, forwards: &[&Forward], committed: u64) {
         let prev = self.last;
-        let entries = forwards.iter().map(|Forward { number, proposal }| {
-            self.last = Position::new(self.last.index + 1, self.term);
-            Entry {
-                position: self.last,
-                proposal: *number,
-                kind: proposal.kind,
-                time: 0,
-                checksum: proposal.checksum,
-                payload: proposal.payload.clone(),
-            }
-        });
+        let entries = forwards.iter().map(
+            |Forward {
+                 number, proposal, ..
+             }| {
+                self.last = Position::new(self.last.index + 1, self.term);
+                Entry {
+                    position: self.last,
+                    proposal: *number,
+                    kind: proposal.kind,
+                    time: 0,
+                    checksum: proposal.checksum,
+                    payload: proposal.payload.clone(),
+                }
+            },
+        );
         let append = AppendEntries {
             stamp: Stamp::default(),
             prev,
@@ -81,6 +85,7 @@ impl Follower {
         let proposal = little_raft_core::Proposal::new(EntryKind::Noop, 0, "".into());
         self.append(
             &[&Forward {
+                process: 0,
                 number: 0,
                 proposal,
             }],
@@ -207,24 +212,26 @@ fn a_lost_message_is_found_by_the_next_proposal_or_by_an_empty_one() {
     follower.forwarded([]);
 
     follower.pass(ELECTION);
-    let [probe] = follower.forwarded([""]);
-    assert_eq!(probe.proposal.after, c.number);
-    follower.hear(Body::ForwardRefused(probe.number, Refusal::Gap(a.number)));
+    let [noop] = follower.forwarded([""]);
+    assert_eq!(noop.proposal.after, c.number);
+    follower.hear(Body::ForwardRefused(noop.number, Refusal::Gap(a.number)));
     follower.forwarded(["b", "c"]);
 }
 
 #[test]
-fn a_proposer_that_another_has_drawn_too_is_left_and_its_entries_answer_nobody() {
+fn a_prefix_that_another_has_drawn_too_is_changed_and_its_entries_answer_nobody() {
     let mut follower = Follower::new();
     let pending = follower.propose("ours");
-    let [ours] = follower.forwarded(["ours"]);
+    let _waits = follower.propose("next");
+    let [ours, next] = follower.forwarded(["ours", "next"]);
     let proposal = little_raft_core::Proposal::command(crc32c::crc32c(b"theirs"), "theirs".into());
     follower.append(&[&Forward { proposal, ..ours }], 1);
     assert!(!pending.is_ready());
-    follower.hear(Body::ForwardRefused(ours.number, Refusal::ProposerInUse));
+    // The first refusal is lost.
+    follower.hear(Body::ForwardRefused(next.number, Refusal::PrefixInUse));
     follower.pass(RETRY);
-    let [again] = follower.forwarded(["ours"]);
-    assert_ne!(proposer_of(again.number), proposer_of(ours.number));
+    let [again, _] = follower.forwarded(["ours", "next"]);
+    assert_ne!(prefix_of(again.number), prefix_of(ours.number));
 }
 
 #[test]
@@ -261,6 +268,38 @@ fn a_command_that_a_snapshot_may_cover_is_unknown_and_not_sent_again() {
         Err(ProposeError::Unknown(UnknownCause::Snapshot))
     );
     follower.forwarded([]);
+}
+
+/// The group is idle then, so no further entry could tell.
+#[test]
+fn a_snapshot_of_a_later_term_shows_that_the_commands_after_it_are_lost() {
+    let mut follower = Follower::new();
+    let _waits = ["a", "b"].map(|command| follower.propose(command));
+    let [a, b] = follower.forwarded(["a", "b"]);
+    follower.append(&[&a, &b], 0);
+    follower.term += 1;
+    follower.append(&[], 0);
+    let base = Base {
+        position: Position::new(1, 2),
+        membership: follower.engine.raft().membership().clone(),
+        ..Base::default()
+    };
+    follower.step(EngineInput::Raft(little_raft_core::Input::SnapshotStored(
+        base,
+    )));
+    follower.forwarded(["b"]);
+}
+
+/// Its threads may take long to end, and no deadline is looked at meanwhile.
+#[test]
+fn a_replica_that_stops_answers_at_once_that_the_outcome_is_unknown() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("a");
+    follower.engine.stop(false).wake_all();
+    assert_eq!(
+        ended(pending),
+        Err(ProposeError::Unknown(UnknownCause::Stopped))
+    );
 }
 
 #[test]

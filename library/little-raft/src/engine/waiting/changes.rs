@@ -7,7 +7,7 @@ use little_raft_core::{
 };
 
 use self::open::Open;
-use crate::engine::recorded::Recorded;
+use crate::engine::recorded::RecordedRaft;
 use crate::engine::waiting::ended::EndedWaits;
 use crate::engine::waiting::numbers::Numbers;
 use crate::error::MembersError;
@@ -55,7 +55,7 @@ impl Changes {
     }
 
     /// Proposes what is due, if a leader is known.
-    pub fn send(&mut self, now: Now, raft: &mut Recorded, numbers: &mut Numbers) {
+    pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, numbers: &mut Numbers) {
         for open in &mut self.open {
             if open.send_at() <= now.monotonic && raft.leader().is_some() {
                 let number = numbers.take();

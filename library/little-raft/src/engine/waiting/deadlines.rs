@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::engine::waiting::ended::EndedWaits;
-use crate::pending::Limit;
+use crate::pending::Expirable;
 
 /// Waits that are over stay until there are at least so many in all.
 const PRUNE_COUNT_MIN: usize = 64;
@@ -12,7 +12,7 @@ const PRUNE_COUNT_MIN: usize = 64;
 /// Sorted by deadline, then by arrival.
 #[derive(Default)]
 pub(crate) struct Deadlines {
-    waits: BTreeMap<(u64, u64), Arc<dyn Limit>>,
+    waits: BTreeMap<(u64, u64), Arc<dyn Expirable>>,
     count: u64,
     /// How many waits were left when those that were over were dropped.
     pruned: usize,
@@ -20,7 +20,7 @@ pub(crate) struct Deadlines {
 
 impl Deadlines {
     /// This wait ends at `deadline` at the latest.
-    pub(crate) fn add(&mut self, deadline: u64, wait: Arc<dyn Limit>) {
+    pub(crate) fn add(&mut self, deadline: u64, wait: Arc<dyn Expirable>) {
         if self.waits.len() >= 2 * self.pruned.max(PRUNE_COUNT_MIN) {
             self.waits.retain(|_, wait| !wait.is_over());
             self.pruned = self.waits.len();
@@ -58,11 +58,11 @@ mod tests {
     fn waits_that_are_over_take_no_room() {
         let mut deadlines = Deadlines::default();
         let (open, pending) = Answer::<u8, ProposeError>::new();
-        deadlines.add(7, open.limit());
+        deadlines.add(7, open.expirable());
         open.at_deadline(ProposeError::NoLeader);
         for deadline in 10..10_000 {
             let (answer, pending) = Answer::<u8, ProposeError>::new();
-            deadlines.add(deadline, answer.limit());
+            deadlines.add(deadline, answer.expirable());
             answer.send(Ok(1));
             assert_eq!(pending.wait(), Ok(1));
             assert!(deadlines.waits.len() <= 2 * PRUNE_COUNT_MIN);

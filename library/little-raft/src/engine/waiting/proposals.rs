@@ -1,6 +1,7 @@
-//! The commands of this replica's users, from the call until they are committed (rule 9).
+//! The commands of this replica's users, from the call until they are committed (safety rule 9 in `ARCHITECTURE.md`).
 //!
-//! Each attempt at a command has a number of its own, and is sent to the leader of one term. Only that leader may append it, and the
+//! An attempt is one transmission of a command. It has a number of its own, and goes to the leader of one term.
+//! Only that leader may append it, and the
 //! entry carries the number (`proposals.rs` in the core). So the log tells what became of the attempt, also after the leader's death:
 //!
 //! - An entry with its number and term is committed. The applier then answers the user.
@@ -8,20 +9,20 @@
 //!   is proposed again under a new number.
 //!
 //! A message may also be lost while the leader lives. Each attempt names the one before it, so the leader refuses the next one and
-//! says which are missing. If no next one comes for an election timeout, an empty proposal takes its place.
+//! says which are missing. If no next one comes for an election timeout, a no-op takes its place.
 //!
-//! The commands keep their order, because all attempts behind a lost one are lost with it, and go again in the same order.
+//! The commands keep their order, because all attempts after a lost one are lost with it, and go again in the same order.
 
 use std::collections::VecDeque;
 use std::ops::RangeBounds;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Entry, EntryKind, Input, Now, Position, Proposal, Raft, Refusal, proposer_of,
+    Entry, EntryKind, Input, Now, Position, Proposal, Raft, Refusal, prefix_of,
 };
 
 use crate::engine::machine::applier::Waiting;
-use crate::engine::recorded::Recorded;
+use crate::engine::recorded::RecordedRaft;
 use crate::engine::waiting::ended::EndedWaits;
 use crate::engine::waiting::numbers::Numbers;
 use crate::engine::waiting::submission::Submission;
@@ -30,19 +31,19 @@ use crate::error::{Bound, ProposeError, UnknownCause};
 
 /// The commands that are not committed yet. `sent` and then `unsent` have them in the order of the calls.
 pub struct Proposals<R> {
-    /// A leader may have these. Invariant: all were sent in `term`, and their numbers are of one proposer and rise.
+    /// A leader may have these. Invariant: all were sent in `term`, and their numbers rise and have one prefix.
     sent: VecDeque<Attempt<R>>,
     term: u64,
     /// No leader has these.
     unsent: VecDeque<Submission<R>>,
     numbers: Numbers,
-    /// The bytes of both queues, and their bound (rule 12).
+    /// The bytes of both queues, and their bound.
     bytes: usize,
     bytes_max: usize,
-    /// Nothing is sent before this time, because the leader is handing over.
+    /// Nothing is sent before this time, because the leader has just refused an attempt that may succeed later.
     retry_at: u64,
-    /// When an empty proposal is sent, if the last attempt is not in this replica's log by then.
-    probe_at: u64,
+    /// When a no-op is sent, if the last attempt is not in this replica's log by then.
+    noop_at: u64,
 }
 
 struct Attempt<R> {
@@ -63,7 +64,7 @@ impl<R: Send + 'static> Proposals<R> {
             bytes: 0,
             bytes_max,
             retry_at: 0,
-            probe_at: 0,
+            noop_at: 0,
         }
     }
 
@@ -79,17 +80,20 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     /// Sends what is due to the leader.
-    pub fn send(&mut self, now: Now, raft: &mut Recorded, ended: &mut EndedWaits) {
+    pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, ended: &mut EndedWaits) {
         while self.send_at(raft) <= now.monotonic {
             self.term = raft.term();
-            self.probe_at = after(now, raft.config().timing.election);
             let Some(submission) = self.unsent.pop_front() else {
                 self.propose(now, raft, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
                 return;
             };
             if let Some(wanted) = submission.term.filter(|wanted| *wanted != self.term) {
-                let today = self.term;
-                self.fail(submission, ProposeError::OtherTerm { wanted, today }, ended);
+                let current = self.term;
+                self.fail(
+                    submission,
+                    ProposeError::OtherTerm { wanted, current },
+                    ended,
+                );
                 continue;
             }
             let unknown = ProposeError::Unknown(UnknownCause::TimeLimit);
@@ -111,22 +115,24 @@ impl<R: Send + 'static> Proposals<R> {
     /// Returns when [`send`](Self::send) has something to do; `u64::MAX` for never.
     pub fn send_at(&self, raft: &Raft) -> u64 {
         let last = self.sent.back();
-        // The outcome of the attempts with another term or proposer comes first. Otherwise later commands could overtake them.
-        let may_follow =
-            |last: &Attempt<R>| self.term == raft.term() && self.numbers.continues(last.number);
+        // The outcome of the attempts with another term or prefix comes first. Otherwise later commands could overtake them.
+        let may_follow = |last: &Attempt<R>| {
+            self.term == raft.term() && self.numbers.has_same_prefix(last.number)
+        };
         if raft.leader().is_none() || !last.is_none_or(may_follow) {
             u64::MAX
         } else if !self.unsent.is_empty() {
             self.retry_at
         } else if last.is_some_and(|last| last.index.is_none()) {
-            self.probe_at
+            self.noop_at
         } else {
             u64::MAX
         }
     }
 
-    /// Gives a proposal to the algorithm, behind the last attempt. Returns its number.
-    fn propose(&mut self, now: Now, raft: &mut Recorded, mut proposal: Proposal) -> u64 {
+    /// Gives a proposal to the algorithm, to follow the last attempt. Returns its number.
+    fn propose(&mut self, now: Now, raft: &mut RecordedRaft, mut proposal: Proposal) -> u64 {
+        self.noop_at = after(now, raft.config().timing.election);
         let number = self.numbers.take();
         proposal.after = self.sent.back().map_or(0, |last| last.number);
         raft.step(now, Input::Propose { number, proposal });
@@ -140,7 +146,7 @@ impl<R: Send + 'static> Proposals<R> {
             .binary_search_by_key(&entry.proposal, |it| it.number)
         {
             let attempt = &mut self.sent[at];
-            // Another replica may have drawn the same proposer.
+            // Another replica may have drawn the same prefix.
             let Submission { kind, checksum, .. } = attempt.submission;
             if (entry.position.term, entry.kind, entry.checksum) == (self.term, kind, checksum) {
                 attempt.index = Some(entry.position.index);
@@ -171,18 +177,18 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// The proposal with this number will never be appended. Nor will the attempts that were to follow it.
     pub fn refused(&mut self, now: Now, number: u64, refusal: &Refusal, ended: &mut EndedWaits) {
-        let first_lost = match refusal {
-            Refusal::Gap(last_appended) => {
-                self.sent.partition_point(|it| it.number <= *last_appended)
+        let last_safe = match *refusal {
+            Refusal::Gap(last_appended) => last_appended,
+            Refusal::PrefixInUse => {
+                self.numbers.change_prefix(number);
+                0
             }
-            _ => self.sent.partition_point(|it| it.number < number),
+            _ => number.saturating_sub(1),
         };
-        if *refusal == Refusal::ProposerInUse {
-            self.numbers.leave(number);
-        }
+        let first_lost = self.sent.partition_point(|it| it.number <= last_safe);
         // The refusal may be of an attempt that was taken back already, or of no command at all.
         let is_ours =
-            |it: &Attempt<R>| it.number <= number && proposer_of(it.number) == proposer_of(number);
+            |it: &Attempt<R>| it.number <= number && prefix_of(it.number) == prefix_of(number);
         if !self.sent.get(first_lost).is_some_and(is_ours) {
             return;
         }
@@ -198,11 +204,15 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     /// A snapshot takes the place of the entries up to `last`. It doesn't tell which attempts were among them.
-    pub fn overtaken(&mut self, last: Position, ended: &mut EndedWaits) {
+    pub fn covered_by_snapshot(&mut self, last: Position, ended: &mut EndedWaits) {
         if last.term >= self.term {
-            let behind = self.sent.iter().position(|it| it.index > Some(last.index));
+            let first_after = self.sent.iter().position(|it| it.index > Some(last.index));
             let unknown = ProposeError::Unknown(UnknownCause::Snapshot);
-            self.fail_sent(..behind.unwrap_or(self.sent.len()), unknown, ended);
+            self.fail_sent(..first_after.unwrap_or(self.sent.len()), unknown, ended);
+        }
+        // The last entry of a snapshot is committed, like any other that is applied.
+        if last.term > self.term {
+            self.take_back(0);
         }
     }
 
@@ -243,8 +253,9 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// The replica stops. The attempts end as unknown when they are dropped.
+    /// Ends all waits, because the replica stops.
     pub fn stop(&mut self, ended: &mut EndedWaits) {
+        self.fail_sent(.., ProposeError::Unknown(UnknownCause::Stopped), ended);
         for submission in std::mem::take(&mut self.unsent) {
             self.fail(submission, ProposeError::Stopped, ended);
         }

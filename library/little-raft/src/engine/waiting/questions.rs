@@ -6,7 +6,7 @@ use bytes::Bytes;
 use little_raft_core::{Input, Now, Question};
 
 use crate::engine::after;
-use crate::engine::recorded::Recorded;
+use crate::engine::recorded::RecordedRaft;
 use crate::engine::waiting::ended::EndedWaits;
 use crate::error::ReadError;
 use crate::pending::{Answer, Wait};
@@ -27,7 +27,7 @@ impl Questions {
     pub fn ask(
         &mut self,
         now: Now,
-        raft: &mut Recorded,
+        raft: &mut RecordedRaft,
         number: u64,
         question: Bytes,
         answer: Answer<Bytes, ReadError>,
@@ -41,7 +41,7 @@ impl Questions {
     }
 
     /// Asks all questions again.
-    pub fn repeat(&mut self, now: Now, raft: &mut Recorded) {
+    pub fn repeat(&mut self, now: Now, raft: &mut RecordedRaft) {
         self.repeat_at = after(now, raft.config().timing.election);
         for (number, (question, _)) in &self.asked {
             raft.step(now, Input::Ask(*number, question.clone()));

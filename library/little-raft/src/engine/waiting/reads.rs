@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use little_raft_core::{Input, Now};
 
-use crate::engine::recorded::Recorded;
+use crate::engine::recorded::RecordedRaft;
 use crate::engine::waiting::ended::EndedWaits;
 use crate::error::ReadError;
 use crate::pending::Wait;
@@ -48,7 +48,7 @@ impl<M: 'static> Reads<M> {
     }
 
     /// Asks the algorithm about the new reads, once a leader is known. The algorithm asks the next leader again by itself.
-    pub fn send(&mut self, now: Now, raft: &mut Recorded) {
+    pub fn send(&mut self, now: Now, raft: &mut RecordedRaft) {
         if raft.leader().is_none() {
             return;
         }
@@ -59,7 +59,7 @@ impl<M: 'static> Reads<M> {
     }
 
     /// Asks the algorithm for a read index. Returns the ticket.
-    pub fn ask(&mut self, now: Now, raft: &mut Recorded) -> u64 {
+    pub fn ask(&mut self, now: Now, raft: &mut RecordedRaft) -> u64 {
         self.last_ticket += 1;
         raft.step(now, Input::Read(self.last_ticket));
         self.last_ticket

@@ -199,7 +199,7 @@ impl Open {
     /// The error that a refusal stands for, and whether another attempt may succeed.
     fn why(&self, refusal: Refusal) -> (MembersError, bool) {
         match refusal {
-            Refusal::NoLeader | Refusal::Transferring | Refusal::ProposerInUse => {
+            Refusal::NoLeader | Refusal::Transferring | Refusal::PrefixInUse => {
                 (MembersError::NoLeader, true)
             }
             Refusal::Busy => (MembersError::Busy, true),

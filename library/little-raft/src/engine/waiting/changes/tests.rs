@@ -8,7 +8,7 @@ const SECOND: u64 = 1_000_000_000;
 
 /// A replica alone in its group, and who waits there.
 struct Alone {
-    raft: Recorded,
+    raft: RecordedRaft,
     now: Now,
     changes: Changes,
     numbers: Numbers,
@@ -37,7 +37,7 @@ impl Alone {
         let config = Config::new(&identity);
         let raft = Raft::new(config, restored, Now::default()).expect("the timing works");
         let mut alone = Self {
-            raft: Recorded::new(raft),
+            raft: RecordedRaft::new(raft),
             now: Now::default(),
             changes: Changes::default(),
             numbers: Numbers::pair(7).0,
@@ -60,7 +60,7 @@ impl Alone {
     fn change(&mut self, change: Change) -> Pending<Membership, MembersError> {
         let (answer, pending) = Answer::new();
         self.deadlines
-            .add(self.now.monotonic + 8 * SECOND, answer.limit());
+            .add(self.now.monotonic + 8 * SECOND, answer.expirable());
         let request = ChangeRequest {
             changes: vec![change],
             expecting: None,

@@ -1,4 +1,4 @@
-//! Finds news for the observer in what goes into the algorithm, and in what comes out of it.
+//! Finds the events for the observer in what goes into the algorithm, and in what comes out of it.
 
 use little_raft_core::message::Body;
 use little_raft_core::{Input, Message, Now, Raft, RaftEvent, State};
@@ -8,8 +8,8 @@ use crate::engine::observed::round_trips::RoundTrips;
 use crate::engine::observed::stages::{Reached, Stages};
 use crate::event::Event;
 
-/// The news that were not told yet, and what is needed to find more.
-pub(in crate::engine) struct News {
+/// The events that were not told yet, and what is needed to find more.
+pub(in crate::engine) struct EventCollector {
     events: Vec<Event>,
     /// Whether somebody wants to know how long writes and answers take.
     is_observed: bool,
@@ -20,7 +20,7 @@ pub(in crate::engine) struct News {
     members_version: u64,
 }
 
-impl News {
+impl EventCollector {
     pub(in crate::engine) fn new(is_observed: bool, members_version: u64) -> Self {
         Self {
             events: Vec::new(),
@@ -39,8 +39,8 @@ impl News {
     /// Looks at an input that concerns the algorithm alone.
     pub(in crate::engine) fn look_at_input(&mut self, input: &Input) {
         self.events.extend(match input {
-            Input::Accepting(true) => Some(Event::DiskFree),
-            Input::Accepting(false) => Some(Event::DiskFull),
+            Input::HasDiskSpace(true) => Some(Event::DiskFree),
+            Input::HasDiskSpace(false) => Some(Event::DiskFull),
             _ => None,
         });
     }
@@ -73,7 +73,7 @@ impl News {
         }
     }
 
-    /// Takes out all news, with what has changed in the algorithm since the last time. The state machine has applied up to
+    /// Takes out all events, with what has changed in the algorithm since the last time. The state machine has applied up to
     /// `applied`.
     pub(in crate::engine) fn take(&mut self, now: Now, raft: &Raft, applied: u64) -> Vec<Event> {
         let membership = raft.membership();

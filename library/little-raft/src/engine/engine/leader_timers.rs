@@ -1,4 +1,4 @@
-//! The duties of a leader: it has the replicas compare digests, and wake their state machines.
+//! The timers of a leader: by them it has the replicas compare digests, and wake their state machines.
 
 use std::mem;
 use std::time::Duration;
@@ -16,8 +16,8 @@ const COMPARE_AFTER: Duration = Duration::from_millis(500);
 /// Time after which a wake is proposed again, if it changed nothing: it may be lost, or not applied yet.
 const WAKE_AGAIN: Duration = Duration::from_millis(500);
 
-/// The state of a leader's duties. It ends with the leader's term.
-pub(super) struct Duties {
+/// The timers of a leader. They end with the leader's term.
+pub(super) struct LeaderTimers {
     /// When the next digests are taken; `u64::MAX` if the machine has none.
     digest_at: u64,
     /// Whether a member has come back since the last digests. Its state is compared even if nothing was applied.
@@ -26,7 +26,7 @@ pub(super) struct Duties {
     woken: Option<(u64, u64)>,
 }
 
-impl Duties {
+impl LeaderTimers {
     /// Returns when a wake for the group's time `at` is due, on the monotonic clock. The group's time is `ahead` of that.
     fn wake_due(&self, at: Option<u64>, ahead: u64) -> u64 {
         let Some(at) = at else { return u64::MAX };
@@ -38,9 +38,9 @@ impl Duties {
 }
 
 impl<M: StateMachine> Engine<M> {
-    pub(super) fn begin_duties(&self, now: Now) -> Duties {
+    pub(super) fn start_leader_timers(&self, now: Now) -> LeaderTimers {
         let digest_at = after(now, self.config.digest_interval);
-        Duties {
+        LeaderTimers {
             digest_at: if self.has_digests {
                 digest_at
             } else {
@@ -51,39 +51,39 @@ impl<M: StateMachine> Engine<M> {
         }
     }
 
-    /// Returns when [`do_duties`](Self::do_duties) has something to do.
-    pub(super) fn duties_due(&self) -> u64 {
-        let due = |it: &Duties| {
+    /// Returns when [`fire_leader_timers`](Self::fire_leader_timers) has something to do.
+    pub(super) fn leader_timers_due(&self) -> u64 {
+        let due = |it: &LeaderTimers| {
             it.digest_at
                 .min(it.wake_due(self.applied.wake_at, self.clock.ahead()))
         };
-        self.duties.as_ref().map_or(u64::MAX, due)
+        self.leader_timers.as_ref().map_or(u64::MAX, due)
     }
 
-    pub(super) fn do_duties(&mut self, now: Now) {
-        let Some(mut duties) = self.duties.take() else {
+    pub(super) fn fire_leader_timers(&mut self, now: Now) {
+        let Some(mut timers) = self.leader_timers.take() else {
             return;
         };
-        if duties.digest_at <= now.monotonic {
-            duties.digest_at = after(now, self.config.digest_interval);
-            if mem::take(&mut duties.has_member_back) || self.applied.is_comparison_due {
+        if timers.digest_at <= now.monotonic {
+            timers.digest_at = after(now, self.config.digest_interval);
+            if mem::take(&mut timers.has_member_back) || self.applied.is_comparison_due {
                 self.propose_own(now, EntryKind::Digest, DigestCommand::Take.to_bytes());
             }
         }
         let wake_at = self.applied.wake_at;
-        if duties.wake_due(wake_at, self.clock.ahead()) <= now.monotonic {
-            duties.woken = wake_at.map(|at| (at, after(now, WAKE_AGAIN)));
+        if timers.wake_due(wake_at, self.clock.ahead()) <= now.monotonic {
+            timers.woken = wake_at.map(|at| (at, after(now, WAKE_AGAIN)));
             // Its entry says the time to all replicas.
             self.propose_own(now, EntryKind::Wake, Bytes::new());
         }
-        self.duties = Some(duties);
+        self.leader_timers = Some(timers);
     }
 
     /// A member may come back with another state than it had, from a copy of its data directory.
     pub(super) fn compare_soon(&mut self, now: Now) {
-        if let Some(duties) = self.duties.as_mut().filter(|_| self.has_digests) {
-            duties.has_member_back = true;
-            duties.digest_at = duties.digest_at.min(after(now, COMPARE_AFTER));
+        if let Some(timers) = self.leader_timers.as_mut().filter(|_| self.has_digests) {
+            timers.has_member_back = true;
+            timers.digest_at = timers.digest_at.min(after(now, COMPARE_AFTER));
         }
     }
 

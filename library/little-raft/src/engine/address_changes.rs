@@ -17,7 +17,7 @@ const PROOF: u32 = 10;
 
 /// The members that were found elsewhere.
 #[derive(Debug, Default)]
-pub struct Moves {
+pub struct AddressChanges {
     found: BTreeMap<ReplicaId, Found>,
     /// When the next change may be proposed.
     next: u64,
@@ -29,7 +29,7 @@ struct Found {
     since: u64,
 }
 
-impl Moves {
+impl AddressChanges {
     /// Notes that a replica was reached at this address, or that this replica says so about itself.
     pub fn found(&mut self, now: Now, raft: &Raft, id: ReplicaId, address: String) {
         let members = raft.membership();
@@ -145,7 +145,7 @@ mod tests {
             monotonic: START.monotonic + count * ELECTION.as_nanos() as u64,
             ..START
         };
-        let mut moves = Moves::default();
+        let mut moves = AddressChanges::default();
         for (when, id, address) in found {
             let id = ReplicaId(*id);
             moves.found(after(*when), follower.raft(), id, (*address).into());
