@@ -4,6 +4,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -20,6 +22,7 @@ const BOUND: Duration = Duration::from_secs(30);
 
 /// Three replicas with their own directories, which are deleted when this value is dropped.
 pub struct Group {
+    program: PathBuf,
     members: Vec<Member>,
     addresses: String,
     dir: PathBuf,
@@ -57,9 +60,26 @@ impl Group {
 
     /// Does the same. The replicas keep a record of so many bytes, and the last one may be a witness.
     pub fn start_with(dir: Option<PathBuf>, record_bytes: u64, has_witness: bool) -> Self {
-        let name = format!("little-raft-bench-{}", std::process::id());
+        let program = std::env::current_exe().expect("this program has a path");
+        Self::start_of(program, dir, record_bytes, has_witness)
+    }
+
+    /// Does the same with the replicas of this program, which is one of these benchmarks.
+    pub fn start_of(
+        program: PathBuf,
+        dir: Option<PathBuf>,
+        record_bytes: u64,
+        has_witness: bool,
+    ) -> Self {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let name = format!(
+            "little-raft-bench-{}-{}",
+            std::process::id(),
+            COUNT.fetch_add(1, Relaxed)
+        );
         let dir = dir.unwrap_or_else(std::env::temp_dir).join(name);
         let mut group = Self {
+            program,
             members: Vec::new(),
             addresses: free_addresses(),
             dir,
@@ -119,8 +139,7 @@ impl Group {
     }
 
     fn spawn(&self, id: u64) -> Member {
-        let program = std::env::current_exe().expect("this program has a path");
-        let mut process = Command::new(program)
+        let mut process = Command::new(&self.program)
             .args([ASKED, &id.to_string(), &self.addresses])
             .arg(self.dir.join(id.to_string()))
             .arg(self.record_bytes.to_string())

@@ -171,7 +171,7 @@ impl Common {
     /// Prepares the reply that acknowledges the entries of the next write. The thread that flushes them can then send it at once.
     ///
     /// The reply stays true if this replica enters a later term before the flush. It is then like a reply that was slow on its way:
-    /// this replica had the entries when it voted.
+    /// this replica had the entries when it voted. So if they commit by this reply, every later leader has them, and none replaces them.
     pub(crate) fn prepare_acknowledgement(&mut self) {
         let Some(leader) = self.leader else { return };
         let written = self.log.last().index.min(self.follower.verified);

@@ -76,7 +76,8 @@ pub struct Proposal {
     pub checksum: u32,
     /// The command, or the encoded changes.
     pub payload: Bytes,
-    /// The leader appends the proposal only after the one with this number, which has the same prefix. Zero means any time.
+    /// The leader appends the proposal only if it has appended this number or a higher one with the same prefix. So each proposal
+    /// should name the one before it, as long as that one is open. Zero means any time.
     pub after: u64,
     /// The leader appends the proposal only while the membership has this version.
     pub members_version: Option<u64>,

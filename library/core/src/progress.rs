@@ -40,8 +40,7 @@ pub(crate) struct Progress {
     pub(crate) read_round: u64,
     /// The follower votes for no other candidate before this time, on the leader's clock (rule 8).
     pub(crate) lease_until: u64,
-    /// The index of the newest proposal that this follower has forwarded. The leader tells it at once when that is
-    /// committed.
+    /// The follower is told at once when this index is committed: that of its newest forwarded proposal, or the first of this term.
     pub(crate) awaited_commit: u64,
     /// The newest committed index that was sent.
     pub(crate) sent_committed: u64,

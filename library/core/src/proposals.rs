@@ -15,7 +15,7 @@ use crate::message::{Body, Forward};
 use crate::raft::{Common, Raft, ServerState};
 use crate::{Change, ChangeError, Codec, EntryKind, Proposal, Refusal, ReplicaId, codec_struct};
 
-/// Returns the prefix of a proposal's number: its upper half. Each process draws its prefixes at random, and counts in the lower half.
+/// Returns the prefix of a proposal's number: its upper half. Each process draws a prefix at random, and counts in the lower half.
 pub fn prefix_of(number: u64) -> u32 {
     (number >> 32) as u32
 }
@@ -39,6 +39,7 @@ impl Raft {
     /// Appends a proposal to the log if this replica leads, or forwards it to the leader.
     pub(crate) fn propose(&mut self, number: u64, proposal: Proposal) {
         let common = &mut self.common;
+        // A witness is a voter without a state machine, so it could not answer a command.
         let outcome = if common.config.witness && proposal.kind != EntryKind::Membership {
             Err(Refusal::Witness)
         } else if let ServerState::Leader(leader) = &mut self.state {
@@ -123,6 +124,7 @@ impl Leader {
         if !common.has_disk_space && !self.has_voter_able_to_lead(common) {
             return Err(Refusal::DiskFull);
         }
+        // A witness, a learner or a replica with a full disk leads only to hand over.
         if self.transfer.is_some() || !common.is_able_to_lead() {
             return Err(Refusal::Transferring);
         }

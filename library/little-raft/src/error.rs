@@ -210,7 +210,7 @@ pub enum MembersError {
         /// The new members.
         members: Vec<ReplicaId>,
     },
-    /// The leader was lost before it answered, the replica stopped, or a snapshot took the place of what would tell: it may
+    /// Its time was over, the replica stopped, or a snapshot took the place of what would tell: it may
     /// have been changed, or may yet be.
     #[error("the outcome is unknown: look at the members before you try again")]
     Unknown,

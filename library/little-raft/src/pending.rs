@@ -159,7 +159,7 @@ pub trait Wait<E> {
     /// Returns the handle by which the deadline ends the wait.
     fn expirable(&self) -> Arc<dyn Expirable>;
     /// Sets the error with which the deadline ends the wait. At first that is [`Abandoned::abandoned`].
-    fn at_deadline(&self, error: E);
+    fn set_timeout_error(&self, error: E);
     /// Whether the deadline has ended the wait.
     fn is_over(&self) -> bool;
 }
@@ -169,9 +169,9 @@ impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Answer<T, E> 
         self.slot().clone()
     }
 
-    fn at_deadline(&self, error: E) {
-        if let Stage::Open(_, at_deadline) = &mut *self.slot().lock() {
-            *at_deadline = Some(Err(error));
+    fn set_timeout_error(&self, error: E) {
+        if let Stage::Open(_, timeout_error) = &mut *self.slot().lock() {
+            *timeout_error = Some(Err(error));
         }
     }
 
@@ -191,11 +191,11 @@ pub trait Expirable: Send + Sync {
 impl<T: Send, E: Abandoned + Send> Expirable for Slot<Result<T, E>> {
     fn expire(&self) -> Option<Listener> {
         let mut stage = self.lock();
-        let Stage::Open(listener, at_deadline) = &mut *stage else {
+        let Stage::Open(listener, timeout_error) = &mut *stage else {
             return None;
         };
         let listener = std::mem::replace(listener, Listener::Nobody);
-        *stage = Stage::Expired(at_deadline.take().or_else(|| Some(Err(E::abandoned()))));
+        *stage = Stage::Expired(timeout_error.take().or_else(|| Some(Err(E::abandoned()))));
         Some(listener)
     }
 

@@ -44,7 +44,7 @@ impl ProposeOptions {
     }
 
     /// Ends the wait after this time at the latest: with [`NoLeader`](crate::error::ProposeError::NoLeader) if no leader
-    /// has the command, and as [`Unknown`](crate::error::ProposeError::Unknown) if it is on its way or in the log. Without this, the
+    /// can have the command, and as [`Unknown`](crate::error::ProposeError::Unknown) if it is on its way or in the log. Without this, the
     /// builder's [`timeout`](crate::Builder::timeout) counts.
     pub fn within(mut self, time: Duration) -> Self {
         self.within = Some(time);

@@ -50,7 +50,7 @@ impl<M: StateMachine> Replica<M> {
     /// was lost. Commands that are proposed on one replica are applied in the order of the calls.
     ///
     /// The wait ends after the builder's [`timeout`](crate::Builder::timeout) at the latest: with
-    /// [`NoLeader`](ProposeError::NoLeader) if no leader has the command, and else as [`Unknown`](ProposeError::Unknown).
+    /// [`NoLeader`](ProposeError::NoLeader) if no leader can have the command, and else as [`Unknown`](ProposeError::Unknown).
     pub fn propose(&self, command: impl Command) -> Pending<M::Response, ProposeError> {
         let (answer, pending) = Answer::new();
         self.give(Submission::command(command.into_bytes(), answer));

@@ -39,6 +39,7 @@ use crate::state_machine::StateMachine;
 
 /// The algorithm and those who wait for it. The module's documentation says how to run one.
 pub struct Engine<M: StateMachine> {
+    /// The algorithm. Its inputs are recorded, so that `little-raft play` can show them later.
     raft: RecordedRaft,
     clock: GroupClock,
     config: EngineConfig,

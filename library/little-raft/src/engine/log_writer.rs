@@ -17,7 +17,7 @@ pub struct LogWork {
 /// Owns the storage's appending end.
 pub struct LogWriter {
     storage: Box<dyn Storage>,
-    /// The writes that are not durable yet, in order, and the newest reply to them. It says all that earlier ones say.
+    /// The writes that are not durable yet, in order, and the newest reply to them. The earlier ones may be lost, like any message.
     unwritten: Vec<Write>,
     acknowledgement: Option<Box<Message>>,
     low: bool,

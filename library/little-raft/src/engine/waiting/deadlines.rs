@@ -59,7 +59,7 @@ mod tests {
         let mut deadlines = Deadlines::default();
         let (open, pending) = Answer::<u8, ProposeError>::new();
         deadlines.add(7, open.expirable());
-        open.at_deadline(ProposeError::NoLeader);
+        open.set_timeout_error(ProposeError::NoLeader);
         for deadline in 10..10_000 {
             let (answer, pending) = Answer::<u8, ProposeError>::new();
             deadlines.add(deadline, answer.expirable());

@@ -75,7 +75,10 @@ impl<R: Send + 'static> Proposals<R> {
         if is_full {
             return self.fail(submission, self.busy(), ended);
         }
-        submission.waiter.wait().at_deadline(ProposeError::NoLeader);
+        submission
+            .waiter
+            .wait()
+            .set_timeout_error(ProposeError::NoLeader);
         self.unsent.push_back(submission);
     }
 
@@ -97,7 +100,7 @@ impl<R: Send + 'static> Proposals<R> {
                 continue;
             }
             let unknown = ProposeError::Unknown(UnknownCause::TimeLimit);
-            submission.waiter.wait().at_deadline(unknown);
+            submission.waiter.wait().set_timeout_error(unknown);
             let payload = submission.payload.clone();
             let number = self.propose(
                 now,
@@ -227,7 +230,10 @@ impl<R: Send + 'static> Proposals<R> {
             if submission.waiter.wait().is_over() {
                 self.bytes -= submission.bytes();
             } else {
-                submission.waiter.wait().at_deadline(ProposeError::NoLeader);
+                submission
+                    .waiter
+                    .wait()
+                    .set_timeout_error(ProposeError::NoLeader);
                 self.unsent.push_front(submission);
             }
         }
@@ -249,7 +255,7 @@ impl<R: Send + 'static> Proposals<R> {
     /// Sets the error for the commands that no leader has when their time is over.
     pub fn explain_no_leader(&self, error: &ProposeError) {
         for submission in &self.unsent {
-            submission.waiter.wait().at_deadline(error.clone());
+            submission.waiter.wait().set_timeout_error(error.clone());
         }
     }
 

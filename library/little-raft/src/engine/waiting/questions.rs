@@ -36,7 +36,7 @@ impl Questions {
             self.repeat_at = after(now, raft.config().timing.election);
         }
         raft.step(now, Input::Ask(number, question.clone()));
-        answer.at_deadline(ReadError::NoLeader);
+        answer.set_timeout_error(ReadError::NoLeader);
         self.asked.insert(number, (question, answer));
     }
 

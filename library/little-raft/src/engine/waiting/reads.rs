@@ -43,7 +43,7 @@ impl<M: 'static> Reads<M> {
 
     /// Adds a read that needs a read index.
     pub fn add(&mut self, task: Box<dyn ReadTask<M>>) {
-        task.wait().at_deadline(ReadError::NoLeader);
+        task.wait().set_timeout_error(ReadError::NoLeader);
         self.unsent.push_back(task);
     }
 
@@ -73,7 +73,8 @@ impl<M: 'static> Reads<M> {
 
     /// Adds a read that is served once `index` is applied, whoever leads.
     pub fn await_index(&mut self, index: u64, task: Box<dyn ReadTask<M>>) {
-        task.wait().at_deadline(ReadError::NotReached { index });
+        task.wait()
+            .set_timeout_error(ReadError::NotReached { index });
         let at = self.confirmed.partition_point(|(it, _)| *it <= index);
         self.confirmed.insert(at, (index, task));
     }
@@ -82,7 +83,7 @@ impl<M: 'static> Reads<M> {
     pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = Box<dyn ReadTask<M>>> {
         let count = self.confirmed.partition_point(|(it, _)| *it <= applying);
         let ready = self.confirmed.drain(..count).map(|(_, task)| task);
-        ready.inspect(|task| task.wait().at_deadline(ReadError::MachineBusy))
+        ready.inspect(|task| task.wait().set_timeout_error(ReadError::MachineBusy))
     }
 
     /// Forgets the reads whose time is over.
@@ -95,7 +96,7 @@ impl<M: 'static> Reads<M> {
     /// Sets the error for the reads that no leader has confirmed when their time is over.
     pub fn explain_no_leader(&self, error: &ReadError) {
         for task in self.asked.iter().map(|(_, task)| task).chain(&self.unsent) {
-            task.wait().at_deadline(error.clone());
+            task.wait().set_timeout_error(error.clone());
         }
     }
 

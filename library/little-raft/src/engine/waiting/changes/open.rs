@@ -150,7 +150,7 @@ impl Open {
         }
         self.request
             .answer
-            .at_deadline(self.ending(raft.membership()));
+            .set_timeout_error(self.ending(raft.membership()));
         None
     }
 
@@ -219,6 +219,7 @@ impl Open {
         }
     }
 
+    /// Whether the change itself is committed, and only the votes of new members are waited for.
     fn is_made(&self) -> bool {
         self.step == Step::Votes
     }
