@@ -585,10 +585,11 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
             }
         }
         let progress = running.progress();
-        if part == Part::Log && !self.ledger.open().is_closed {
-            if let Err(violation) = self.checks.flushed(ReplicaId(id), &came.messages) {
-                return self.violate(violation.invariant, violation.what);
-            }
+        if part == Part::Log
+            && !self.ledger.open().is_closed
+            && let Err(violation) = self.checks.flushed(ReplicaId(id), &came.messages)
+        {
+            return self.violate(violation.invariant, violation.what);
         }
         if progress.state == State::Leader {
             self.leads(id, progress.term);
