@@ -186,11 +186,10 @@ impl Leader {
     /// An elected replica that isn't able to lead has to bring the log of a successor up to date. Returns since when its
     /// disk has not given it the entries for that, or the present time.
     fn successor_waits_since(&self, common: &Common) -> u64 {
-        let members = common.log.membership();
         let waits = |id: ReplicaId, peer: &Progress| {
-            let could_lead =
-                members.may_lead(id) && peer.is_able_to_lead && peer.is_in_contact(common);
-            could_lead && peer.fetching == peer.next_index && !common.is_able_to_lead()
+            peer.could_take_over(common, id)
+                && peer.fetching == peer.next_index
+                && !common.is_able_to_lead()
         };
         let waiting = self.progress.iter().filter(|(id, peer)| waits(**id, peer));
         let since = waiting.map(|(_, peer)| peer.progress_at).min();

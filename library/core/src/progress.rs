@@ -12,7 +12,7 @@
 use alloc::collections::VecDeque;
 
 use crate::raft::Common;
-use crate::{Config, codec_enum, codec_struct};
+use crate::{Config, ReplicaId, codec_enum, codec_struct};
 
 /// The progress of one follower (Raft, figure 2: nextIndex and matchIndex).
 #[derive(Clone, Debug, Default, Hash)]
@@ -182,6 +182,11 @@ impl Progress {
     pub(crate) fn is_in_contact(&self, common: &Common) -> bool {
         let silence = common.now.monotonic.saturating_sub(self.last_contact);
         silence < common.config.timing.election_nanos()
+    }
+
+    /// Whether this follower, the replica `id`, could be the next leader once it has the whole log.
+    pub(crate) fn could_take_over(&self, common: &Common, id: ReplicaId) -> bool {
+        common.log.membership().may_lead(id) && self.is_able_to_lead && self.is_in_contact(common)
     }
 
     /// Whether the follower is in contact and has all entries up to `index` durably.

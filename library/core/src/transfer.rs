@@ -52,10 +52,10 @@ impl Leader {
         if self.transfer.is_some() || common.is_able_to_lead() {
             return;
         }
-        let (members, last) = (common.log.membership(), common.log.last().index);
-        let has_successor = self.progress.iter().any(|(id, peer)| {
-            members.may_lead(*id) && peer.is_able_to_lead && peer.has_caught_up(common, last)
-        });
+        let last = common.log.last().index;
+        let mut peers = self.progress.iter();
+        let has_successor =
+            peers.any(|(id, peer)| peer.could_take_over(common, *id) && peer.match_index >= last);
         if has_successor {
             self.transfer_leadership(common, None);
         }
@@ -63,11 +63,8 @@ impl Leader {
 
     /// Whether a voter that is able to lead is in contact.
     pub(crate) fn has_voter_able_to_lead(&self, common: &Common) -> bool {
-        let members = common.log.membership();
         let mut peers = self.progress.iter();
-        peers.any(|(id, peer)| {
-            members.may_lead(*id) && peer.is_able_to_lead && peer.is_in_contact(common)
-        })
+        peers.any(|(id, peer)| peer.could_take_over(common, *id))
     }
 
     /// Sends TimeoutNow once the new leader has the whole log.

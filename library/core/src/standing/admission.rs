@@ -86,9 +86,8 @@ impl Common {
         self.peers.get(&id).map(|peer| peer.directory_id)
     }
 
-    /// Returns the directory id and the present start of a peer, if they are known.
-    pub(crate) fn start_of(&self, id: ReplicaId) -> Option<(u64, u64)> {
-        let peer = self.peers.get(&id)?;
-        Some((peer.directory_id, peer.boot))
+    /// Returns the present start of a peer, if it is known.
+    pub(crate) fn boot_of(&self, id: ReplicaId) -> Option<u64> {
+        self.peers.get(&id).map(|peer| peer.boot)
     }
 }

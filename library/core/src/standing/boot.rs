@@ -40,7 +40,7 @@ impl Identity {
 impl Common {
     /// Tells a replica whose message was ignored which start of it is the latest.
     pub(crate) fn tell_later_start(&mut self, id: ReplicaId) {
-        if let Some((_, boot)) = self.start_of(id) {
+        if let Some(boot) = self.boot_of(id) {
             self.send(id, Body::LaterStart(boot));
         }
     }
