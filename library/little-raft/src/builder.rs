@@ -57,7 +57,6 @@ pub struct Builder<M> {
     tls: Option<Tls>,
     timing: Timing,
     leases: Option<Leases>,
-    uncommitted_bytes_max: Option<usize>,
     cache_bytes_max: Option<usize>,
     #[cfg(feature = "wal")]
     record_bytes: u64,
@@ -92,7 +91,6 @@ impl<M: StateMachine> Builder<M> {
             tls: None,
             timing: Timing::default(),
             leases: None,
-            uncommitted_bytes_max: None,
             cache_bytes_max: None,
             #[cfg(feature = "wal")]
             record_bytes: 64 << 20,
@@ -410,7 +408,6 @@ impl<M: StateMachine> Builder<M> {
     /// # }
     /// ```
     pub fn uncommitted_max(mut self, bytes: usize) -> Self {
-        self.uncommitted_bytes_max = Some(bytes);
         self.engine.proposals_bytes_max = bytes;
         self
     }
@@ -510,9 +507,7 @@ impl<M: StateMachine> Builder<M> {
         config.seed = random();
         config.witness = M::is_witness();
         config.message_bytes_max = config.message_bytes_max.min(message_bytes_max / 2);
-        if let Some(bytes) = self.uncommitted_bytes_max {
-            config.uncommitted_bytes_max = bytes;
-        }
+        config.uncommitted_bytes_max = self.engine.proposals_bytes_max;
         if let Some(bytes) = self.cache_bytes_max {
             config.cache_bytes_max = bytes;
         }

@@ -2,33 +2,33 @@
 //!
 //! The files in a data directory wouldn't do: they have only the replica's own clocks, and the simulator sets those wrong on purpose.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Bytes, BytesMut};
+use little_raft_core::Codec;
 
 use super::PlayError;
 use super::playback::{Part, Record};
 
-/// The file begins with this. All parts follow, each with the number of its record.
+/// The file begins with this. A list of the records follows, each a list of its parts.
 const HEAD: &str = concat!("a run of littleraft-sim ", env!("CARGO_PKG_VERSION"), "\n");
+
+/// The fields of a [`Part`]. The codec has no signed numbers, so `ahead` is stored as its bits.
+type StoredPart = (bool, u64, Bytes);
 
 /// Writes the records of a run to a file.
 ///
 /// # Errors
 /// If the file can't be written.
 pub fn write(path: &Path, records: &[Record]) -> io::Result<()> {
-    let mut file = Vec::from(HEAD);
-    for (number, record) in (0..).zip(records) {
-        for part in &record.parts {
-            file.put_u32_le(number);
-            file.put_u8(part.begins_piece.into());
-            file.put_i64_le(part.ahead);
-            file.put_u32_le(part.bytes.len() as u32);
-            file.put_slice(&part.bytes);
-        }
-    }
+    let store = |part: &Part| (part.begins_piece, part.ahead as u64, part.bytes.clone());
+    let stored: Vec<Vec<StoredPart>> = records
+        .iter()
+        .map(|record| record.parts.iter().map(store).collect())
+        .collect();
+    let mut file = BytesMut::from(HEAD);
+    stored.encode(&mut file);
     fs::write(path, file)
 }
 
@@ -49,19 +49,18 @@ pub fn read(path: &Path) -> Result<Vec<Record>, PlayError> {
 }
 
 fn decode(file: Bytes, name: &str) -> Option<Vec<Record>> {
-    let mut rest = file.slice_ref(file.strip_prefix(HEAD.as_bytes())?);
-    let mut records = BTreeMap::new();
-    while !rest.is_empty() {
-        let record = records.entry(rest.try_get_u32_le().ok()?);
-        let begins_piece = rest.try_get_u8().ok()? != 0;
-        let ahead = rest.try_get_i64_le().ok()?;
-        let length = rest.try_get_u32_le().ok()? as usize;
-        let bytes = (length <= rest.len()).then(|| rest.split_to(length))?;
-        record.or_insert_with(|| Record::new(name)).add(Part {
-            begins_piece,
-            bytes,
-            ahead,
-        });
-    }
-    Some(records.into_values().collect())
+    let rest = file.slice_ref(file.strip_prefix(HEAD.as_bytes())?);
+    let stored = Vec::<Vec<StoredPart>>::from_bytes(rest).ok()?;
+    let restore = |parts: Vec<StoredPart>| {
+        let mut record = Record::new(name);
+        for (begins_piece, ahead, bytes) in parts {
+            record.add(Part {
+                begins_piece,
+                bytes,
+                ahead: ahead as i64,
+            });
+        }
+        record
+    };
+    Some(stored.into_iter().map(restore).collect())
 }

@@ -1,8 +1,8 @@
 //! The commands of this replica's users, from the call until they are committed (safety rule 9 in `ARCHITECTURE.md`).
 //!
 //! An attempt is one transmission of a command. It has a number of its own, and goes to the leader of one term.
-//! Only that leader may append it, and the
-//! entry carries the number (`proposals.rs` in the core). So the log tells what became of the attempt, also after the leader's death:
+//! Only that leader may append it, and the entry carries the number (`proposals.rs` in the core). So the log tells what became of
+//! the attempt, also after the leader's death:
 //!
 //! - An entry with its number and term is committed. The applier then answers the user.
 //! - An entry of a later term is committed first. Terms never fall along a log, so the attempt will never be applied. The command
