@@ -9,7 +9,7 @@ pub struct EngineConfig {
     pub timeout: Duration,
     /// A number from the system's randomness, another at each start. The numbers of proposals are made from it.
     pub random: u32,
-    /// How many bytes of proposals may wait until they are committed.
+    /// How many bytes of proposals may wait until they are committed. As many bytes of questions to the leader may wait.
     pub proposals_bytes_max: usize,
     /// How many reads may be open at once.
     pub reads_count_max: usize,

@@ -237,6 +237,30 @@ fn reads_beyond_the_bound_are_refused() {
     assert_eq!(first.wait(), Err(ReadError::Stopped));
 }
 
+/// Rule 12: a few long questions must not take the memory that many short ones may.
+#[test]
+fn questions_beyond_the_bound_of_bytes_are_refused_until_earlier_ones_have_ended() {
+    let ask = |engine: &mut Engine<Nothing>, now: Now| {
+        let (answer, pending) = Answer::new();
+        engine.step(now, EngineInput::Ask(vec![0; 3_000].into(), answer));
+        engine.take_outputs(now).ended.wake_all();
+        pending
+    };
+    let mut engine = engine(Duration::from_secs(60));
+    let [first, second] = [ask(&mut engine, START), ask(&mut engine, START)];
+    assert!(second.is_ready() && !first.is_ready());
+    assert_eq!(second.wait(), Err(ReadError::Busy(Bound::Bytes(4_000))));
+
+    let late = Now {
+        monotonic: after(START, EngineConfig::default().timeout),
+        wall: 0,
+    };
+    engine.wake(late);
+    engine.take_outputs(late).ended.wake_all();
+    assert!(first.is_ready());
+    assert!(!ask(&mut engine, late).is_ready());
+}
+
 /// Rule 10: if the newer turns out damaged, the older and the log serve.
 #[test]
 fn the_log_is_kept_from_the_older_of_two_snapshots_on() {

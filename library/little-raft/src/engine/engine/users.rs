@@ -16,9 +16,6 @@ use crate::error::{Bound, ProposeError, ReadError, TransferError};
 use crate::pending::{Answer, Wait};
 use crate::state_machine::StateMachine;
 
-/// The most questions to the leader that may wait (rule 12).
-const QUESTIONS_MAX: usize = 1 << 14;
-
 impl<M: StateMachine> Engine<M> {
     pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
         let deadline = after(now, submission.within.unwrap_or(self.config.timeout));
@@ -78,8 +75,9 @@ impl<M: StateMachine> Engine<M> {
         question: Bytes,
         answer: Answer<Bytes, ReadError>,
     ) {
-        if self.questions.open() >= QUESTIONS_MAX {
-            let error = ReadError::Busy(Bound::Count(QUESTIONS_MAX));
+        let bytes_max = self.config.proposals_bytes_max;
+        if let Some(bound) = self.questions.exceeded_by(&question, bytes_max) {
+            let error = ReadError::Busy(bound);
             return self.outputs.ended.add(move || answer.send(Err(error)));
         }
         self.deadlines

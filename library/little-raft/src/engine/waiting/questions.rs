@@ -8,14 +8,19 @@ use little_raft_core::{Input, Now, Question};
 use crate::engine::after;
 use crate::engine::recorded::RecordedRaft;
 use crate::engine::waiting::ended::EndedWaits;
-use crate::error::ReadError;
+use crate::error::{Bound, ReadError};
 use crate::pending::{Answer, Wait};
+
+/// The most questions of this replica's users that may wait (rule 12).
+const COUNT_MAX: usize = 1 << 14;
 
 /// The questions that are not answered yet.
 #[derive(Default)]
 pub struct Questions {
     /// The questions of this replica's users, by number.
     asked: BTreeMap<u64, (Bytes, Answer<Bytes, ReadError>)>,
+    /// The sum of their lengths.
+    bytes: usize,
     /// When they are asked again. A question or its answer may be lost, with the leader or without.
     repeat_at: u64,
     /// The questions to this leader that wait until their index is applied.
@@ -23,6 +28,15 @@ pub struct Questions {
 }
 
 impl Questions {
+    /// Returns the bound that one more question would exceed, if any. One always fits.
+    pub fn exceeded_by(&self, question: &[u8], bytes_max: usize) -> Option<Bound> {
+        if self.asked.len() >= COUNT_MAX {
+            return Some(Bound::Count(COUNT_MAX));
+        }
+        let is_full = self.bytes > 0 && self.bytes + question.len() > bytes_max;
+        is_full.then_some(Bound::Bytes(bytes_max))
+    }
+
     /// Asks the leader a user's question.
     pub fn ask(
         &mut self,
@@ -37,6 +51,7 @@ impl Questions {
         }
         raft.step(now, Input::Ask(number, question.clone()));
         answer.set_timeout_error(ReadError::NoLeader);
+        self.bytes += question.len();
         self.asked.insert(number, (question, answer));
     }
 
@@ -59,7 +74,8 @@ impl Questions {
 
     /// Gives the leader's answer to the user, if one still waits for it.
     pub fn answered(&mut self, number: u64, text: Bytes, ended: &mut EndedWaits) {
-        if let Some((_, answer)) = self.asked.remove(&number) {
+        if let Some((question, answer)) = self.asked.remove(&number) {
+            self.bytes -= question.len();
             ended.add(move || answer.send(Ok(text)));
         }
     }
@@ -78,6 +94,11 @@ impl Questions {
     /// Forgets the questions whose time is over.
     pub fn forget_expired(&mut self) {
         self.asked.retain(|_, (_, answer)| !answer.is_over());
+        self.bytes = self
+            .asked
+            .values()
+            .map(|(question, _)| question.len())
+            .sum();
     }
 
     /// Returns how many users wait.
