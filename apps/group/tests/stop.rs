@@ -1,6 +1,8 @@
 //! A replica that a test starts must not end the test's process: the tests that still run would count as passed.
 
-use std::net::TcpListener;
+#[path = "common/address.rs"]
+mod address;
+
 use std::process::Command;
 use std::time::Duration;
 use std::{env, io, thread};
@@ -36,8 +38,7 @@ impl StateMachine for Nothing {
 }
 
 fn stop_a_replica_and_fail(directory: &str) {
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
-    let members = format!("--members=1={}", free.expect("there is a free port"));
+    let members = format!("--members=1={}", address::free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
     let replica = options.replica.start("test", Nothing).expect("it starts");
     let _ = replica.stop().wait();

@@ -1,5 +1,8 @@
 //! SQLite on several machines, for all clients of libSQL.
 
+#[cfg(test)]
+#[path = "../../group/tests/common/address.rs"]
+mod address;
 mod bodies;
 mod change;
 mod client;

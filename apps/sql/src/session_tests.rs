@@ -1,6 +1,5 @@
 //! Transactions that end badly, and their clients, at a group of one replica.
 
-use std::net::TcpListener;
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -15,6 +14,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tower::ServiceExt;
 
+use crate::address::free_address;
 use crate::change::{begin, take};
 use crate::failure::Failure;
 use crate::http::pages;
@@ -36,7 +36,7 @@ impl Database {
         let runtime = Runtime::new().expect("it starts");
         let options = ReplicaOptions {
             id: 1,
-            members: vec![(1, free_address())],
+            members: vec![(1, free_address().to_string())],
             join: false,
             data_dir: dir.path().to_owned(),
             listen: "127.0.0.1:0".to_owned(),
@@ -89,11 +89,6 @@ impl Database {
 pub fn pipeline(statements: &[&str]) -> String {
     let execute = |sql| json!({ "type": "execute", "stmt": { "sql": sql } });
     json!({ "requests": Vec::from_iter(statements.iter().map(execute)) }).to_string()
-}
-
-fn free_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
-    listener.local_addr().expect("it has one").to_string()
 }
 
 /// Returns the first column.

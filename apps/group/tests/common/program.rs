@@ -3,9 +3,11 @@
 // Each test uses only a part of this file.
 #![allow(dead_code)]
 
+mod address;
+
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -22,9 +24,7 @@ impl Program {
     /// Starts the program at this path, and waits until it listens.
     pub fn start(path: &str, flags: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let [address, peers] = [(); 2]
-            .map(|()| TcpListener::bind("127.0.0.1:0").expect("there is a free port"))
-            .map(|listener| listener.local_addr().expect("it is bound"));
+        let [address, peers] = [(); 2].map(|()| address::free_address());
         let process = Command::new(path)
             .args(["serve", "--with-parent", "--data-dir"])
             .arg(directory.path().join("data"))

@@ -13,7 +13,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-use crate::common::listen;
 use crate::link::{Flow, Link, Links, Way};
 use crate::random::Random;
 
@@ -36,7 +35,7 @@ impl Network {
 
     /// Forwards connections to port `private`. Returns the port where it takes them.
     pub fn lead(&mut self, private: u16) -> io::Result<u16> {
-        let listener = listen();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("there is a free port");
         let public = listener.local_addr()?.port();
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;

@@ -8,7 +8,7 @@ pub mod authority;
 pub mod skipped;
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -70,28 +70,27 @@ impl Drop for Folder {
     }
 }
 
-/// Returns a port that was free just now.
+/// Returns a port that was free just now. It is below the range for outgoing connections, since one of these could take
+/// the port while its server is down. Each process starts its search at another port.
+///
+/// The search only binds, and doesn't listen. A process that another test starts meanwhile has a copy of each socket for a moment.
+/// A copy that listens would accept the test's connections, and keep the port from the server.
 pub fn free_port() -> u16 {
-    let address = listen().local_addr();
-    address.expect("it is bound").port()
-}
-
-/// Listens on a free port. It is below the range for outgoing connections, since one of these could take the port while
-/// its server is down. Each process starts its search at another port.
-pub fn listen() -> TcpListener {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 10_000;
     static SEARCHES: AtomicU32 = AtomicU32::new(0);
     let begin = std::process::id().wrapping_mul(37);
-    let ports = (0..COUNT).map(|_| {
+    let mut ports = (0..COUNT).map(|_| {
         let search = SEARCHES.fetch_add(1, Ordering::Relaxed);
         let port = FIRST + begin.wrapping_add(search) % COUNT;
         u16::try_from(port).expect("it is below 20,000")
     });
-    ports
-        .into_iter()
-        .find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok())
-        .expect("loopback has free ports")
+    let is_free = |port: &u16| {
+        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+        socket.set_reuseaddr(true).expect("it has this option");
+        socket.bind(([127, 0, 0, 1], *port).into()).is_ok()
+    };
+    ports.find(is_free).expect("loopback has free ports")
 }
 
 /// Returns a URL for a port. It has TLS if one of these flags is given.
