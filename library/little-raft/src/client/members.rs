@@ -14,12 +14,12 @@ use crate::members::MemberChange;
 const CATCH_UP: Duration = Duration::from_millis(250);
 
 /// How much is known about the change.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Stage {
     /// It was not made.
     Open,
-    /// A replica was lost that was asked for it.
-    Unsure,
+    /// A replica was lost that was asked for it, at this version of the members.
+    Unsure(u64),
     /// It is committed. New voters may still have to catch up.
     Made,
 }
@@ -35,9 +35,7 @@ pub(super) fn change(client: &Client, change: &MemberChange) -> Result<Membershi
         let members = members.map_err(|failure| given_up(stage, &failure.to_string()))?;
         let members: Membership = read(members)?;
         let looks_made = change.changes.iter().all(|it| is_in(it, &members));
-        if stage == Stage::Unsure && looks_made {
-            stage = Stage::Made;
-        }
+        stage = judge(stage, &members, looks_made)?;
         if members.is_joint() {
             // One change is under way, this one or another.
         } else if stage != Stage::Made {
@@ -59,11 +57,27 @@ pub(super) fn change(client: &Client, change: &MemberChange) -> Result<Membershi
     }
 }
 
+/// Returns what these committed members tell about an attempt whose reply was lost.
+fn judge(stage: Stage, members: &Membership, looks_made: bool) -> Result<Stage, ClientError> {
+    match stage {
+        Stage::Unsure(_) if looks_made => Ok(Stage::Made),
+        Stage::Unsure(asked_at) if members.version > asked_at && !members.is_joint() => {
+            // The attempt could only make the next version.
+            if members.version == asked_at + 1 {
+                return Ok(Stage::Open);
+            }
+            // It may have been made and taken back. Another attempt would then make it twice.
+            Err(given_up(stage, "others have changed the members meanwhile"))
+        }
+        _ => Ok(stage),
+    }
+}
+
 /// Returns the error for a change whose time is over, or that nobody can tell anything about.
 fn given_up(stage: Stage, reason: &str) -> ClientError {
     match stage {
         Stage::Open => ClientError::Unavailable(reason.into()),
-        Stage::Unsure => ClientError::Unknown(reason.into()),
+        Stage::Unsure(_) => ClientError::Unknown(reason.into()),
         Stage::Made => ClientError::Unknown(format!(
             "{reason}: the members have changed, and new ones vote once they have caught up"
         )),
@@ -88,10 +102,10 @@ fn ask_for(
     let request = Request::Change { changes, version };
     match client.connections.call(&request, end) {
         Ok(_) => Ok(Stage::Made),
-        Err(Failure::Unknown(_)) => Ok(Stage::Unsure),
+        Err(Failure::Unknown(_)) => Ok(Stage::Unsure(version)),
         Err(Failure::NotNow(_)) => Ok(stage),
         // An attempt before it may have been made.
-        Err(refused) if stage == Stage::Unsure => Err(given_up(stage, &refused.to_string())),
+        Err(refused) if stage != Stage::Open => Err(given_up(stage, &refused.to_string())),
         Err(refused) => Err(refused.into()),
     }
 }
@@ -117,5 +131,24 @@ fn has_vote(change: &Change, members: &Membership) -> bool {
     match change {
         Change::Add(new) => new.role != Some(Role::Voter) || members.is_voter(new.id),
         _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_whose_reply_was_lost_goes_again_only_if_it_was_never_made() {
+        let later = |version| {
+            let members = Membership {
+                version,
+                ..Membership::default()
+            };
+            judge(Stage::Unsure(5), &members, false)
+        };
+        assert_eq!(later(5).ok(), Some(Stage::Unsure(5)));
+        assert_eq!(later(6).ok(), Some(Stage::Open));
+        assert!(matches!(later(7), Err(ClientError::Unknown(_))));
     }
 }
