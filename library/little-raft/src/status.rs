@@ -139,9 +139,7 @@ impl StatusWatch {
     )]
     pub fn next(&mut self) -> Pending<Status, WatchEnded> {
         let (answer, pending) = Answer::new();
-        if let Some((asked, seen)) = self.asked.take()
-            && !asked.was_taken()
-        {
+        if let Some((_, seen)) = self.asked.take().filter(|(asked, _)| !asked.was_taken()) {
             // The last request was given up, and its status was not seen.
             self.seen = seen;
         }

@@ -110,10 +110,10 @@ pub(crate) fn ask_others(link: &Link, shared: &Shared) {
         let race = Race::new(link, shared, &greeting, address, targets);
         // Whoever doesn't answer knows nothing.
         let _ = race.run(LIMITS, |answer| {
-            if let Answer::Welcome(who, moved) = answer
-                && who.cluster == shared.me.cluster
-            {
-                shared.hear_of(moved);
+            if let Answer::Welcome(who, moved) = answer {
+                if who.cluster == shared.me.cluster {
+                    shared.hear_of(moved);
+                }
             }
             Ok(())
         });

@@ -83,10 +83,10 @@ impl Shared {
 
     fn add_guest(&self, guests: &mut VecDeque<ReplicaId>, id: ReplicaId) {
         guests.push_back(id);
-        if guests.len() > GUESTS_MAX
-            && let Some(oldest) = guests.pop_front()
-        {
-            self.remove_peer(oldest);
+        if guests.len() > GUESTS_MAX {
+            if let Some(oldest) = guests.pop_front() {
+                self.remove_peer(oldest);
+            }
         }
     }
 

@@ -106,9 +106,8 @@ impl Connections {
     fn leave(&self, address: &str) {
         lock(&self.idle).retain(|connection| connection.address != address);
         let mut known = lock(&self.known);
-        if let Some(at) = known.iter().position(|it| it == address)
-            && let Some(address) = known.remove(at)
-        {
+        let at = known.iter().position(|it| it == address);
+        if let Some(address) = at.and_then(|at| known.remove(at)) {
             known.push_back(address);
         }
     }

@@ -101,10 +101,10 @@ impl<M: StateMachine> RaftThread<M> {
             .status
             .update(engine.raft(), engine.refused_by(), engine.time_ahead());
         for event in &outputs.events {
-            if let Event::RoundTrip(follower, time) = event
-                && let Some(warning) = runtime.status.has_answered(*follower, *time)
-            {
-                tracing::warn!("{warning}");
+            if let Event::RoundTrip(follower, time) = event {
+                if let Some(warning) = runtime.status.has_answered(*follower, *time) {
+                    tracing::warn!("{warning}");
+                }
             }
             runtime.observer.tell(event);
         }
