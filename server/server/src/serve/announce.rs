@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft::ReplicaId;
 use little_raft::members::Member;
 
 use crate::api::Api;
@@ -22,12 +21,16 @@ const FIRST_COMPLAINT: Duration = Duration::from_secs(2);
 const LEADERLESS: Duration = Duration::from_secs(5);
 /// Time between two warnings.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
+/// A member doesn't know that it is one before it has the leader's snapshot.
+const ARRIVING: &str =
+    "this member waits for the data that the leader sends it, and takes part once it has them";
 
 /// Publishes this replica's attributes whenever the store lacks them, for as long as the replica runs. The group
 /// forgets them when a member is added under the same id.
 pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>) {
     let mut complain_at = Instant::now() + FIRST_COMPLAINT;
     let mut lost_at = Instant::now();
+    let mut has_heard_leader = false;
     loop {
         let is_member = |id| id == api.id;
         let (status, own) = (api.node.status(), api.own_attributes());
@@ -35,12 +38,13 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
             return;
         }
         if !status.members.iter().any(|it| is_member(it.id)) {
-            if Instant::now() >= complain_at {
+            // Only a member hears from a leader, and gets a term by that. On a slow link it may lose that leader now and then.
+            if status.term > 0 && !std::mem::replace(&mut has_heard_leader, true) {
+                tracing::info!("{ARRIVING}");
+            }
+            if !has_heard_leader && Instant::now() >= complain_at {
                 complain_at += COMPLAINT_INTERVAL;
-                match status.leader {
-                    Some(leader) => tracing::info!("{}", arriving(leader)),
-                    None => complain(&own.name, &peer_url, &listens),
-                }
+                complain(&own.name, &peer_url, &listens);
             }
         } else if status.leader.is_none() {
             if Instant::now() >= complain_at.max(lost_at + LEADERLESS) {
@@ -73,13 +77,6 @@ fn missing_attributes(
     let unnamed = witnesses.filter(|it| !stored.contains_key(&it.id.0));
     let unnamed = unnamed.filter_map(|it| api.known.get(&it.id.0));
     own.into_iter().chain(unnamed).cloned().collect()
-}
-
-/// Only a member hears from a leader. It doesn't know that it is one before it has the leader's snapshot.
-fn arriving(leader: ReplicaId) -> String {
-    format!(
-        "this member waits for the data that the leader, {leader}, sends it, and takes part once it has them"
-    )
 }
 
 fn complain(name: &str, peer_url: &str, listens: &[SocketAddr]) {

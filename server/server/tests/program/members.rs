@@ -521,11 +521,13 @@ fn who_waits_for_a_snapshot_is_not_told_to_be_added() {
     until("it says so", || {
         said().contains("waits for the data that the leader")
     });
-    assert!(
-        !said().contains("no member of the cluster yet"),
-        "{}",
-        said()
-    );
+    // Until it hears the leader, it can't know. The first warning would come two seconds after its start.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    let all = said();
+    let (_, since) = all
+        .split_once("waits for the data")
+        .expect("it has said so");
+    assert!(!since.contains("no member of the cluster yet"), "{all}");
     drop(newcomer.stdin.take());
     newcomer.wait().expect("it ends with its input");
 }

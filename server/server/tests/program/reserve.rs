@@ -149,10 +149,10 @@ fn whoever_has_filled_the_disk_makes_room_by_deleting() {
             deleted.expect("deletions work").into_inner().deleted,
             number
         );
-        put(&mut kv, "more")
-            .await
-            .expect_err("all keys are still in the history");
         delete_for_good(&mut kv, "key0").await;
-        until_there_is_room(&mut kv).await;
+        // A log that gets shorter makes some room, too. Only the deleted keys make so much.
+        for _ in 0..number / 2 {
+            until_there_is_room(&mut kv).await;
+        }
     });
 }
