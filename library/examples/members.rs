@@ -10,7 +10,7 @@ use little_raft::{MemberChange, Replica, Timing};
 
 /// Replica 4 joins by the address of any member.
 fn join(any: &str) -> Result<Replica<Counter>, StartError> {
-    let dir = env::temp_dir().join("members-4");
+    let dir = env::temp_dir().join("members/4");
     let fourth = Replica::builder(4).join(any).address("127.0.0.1:7114");
     fourth.data_dir(dir).start(Counter::default())
 }
@@ -36,13 +36,11 @@ fn adjust(any: &Replica<Counter>) -> Result<(), MembersError> {
 fn main() -> Result<(), Box<dyn error::Error>> {
     let members = [1, 2, 3].map(|id: u64| (id, format!("127.0.0.1:711{id}")));
     let start = |id: u64| {
-        let dir = env::temp_dir().join(format!("members-{id}"));
+        let dir = env::temp_dir().join(format!("members/{id}"));
         let replica = Replica::builder(id).members(members.clone());
         replica.data_dir(dir).start(Counter::default())
     };
-    for id in 1..=4 {
-        let _ = fs::remove_dir_all(env::temp_dir().join(format!("members-{id}")));
-    }
+    let _ = fs::remove_dir_all(env::temp_dir().join("members"));
     let initial_members = [start(1)?, start(2)?, start(3)?];
     println!(
         "replica 1 counted to {}",

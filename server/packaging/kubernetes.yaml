@@ -80,6 +80,7 @@ spec:
             - serve
             - --name=$(POD)
             - --data-dir=/data/little-raft
+            - --wait-for-all-initial-members
             - --listen-client-urls=http://0.0.0.0:2379
             - --advertise-client-urls=http://$(POD).$(PEERS):2379
             - --listen-peer-urls=http://0.0.0.0:2380

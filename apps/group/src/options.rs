@@ -26,6 +26,9 @@ pub struct ReplicaOptions {
     /// The address for clients
     #[arg(long)]
     pub listen: String,
+    /// Leave damaged or lost data to an operator, instead of getting it again from the other replicas
+    #[arg(long)]
+    pub no_heal: bool,
     /// End when the standard input ends
     #[arg(long, hide = true)]
     pub with_parent: bool,
@@ -73,7 +76,9 @@ impl ReplicaOptions {
             end_process_with_input();
         }
         // Groups of other programs with the same addresses are others.
-        let replica = Replica::builder(self.id).cluster_token(name);
+        let replica = Replica::builder(self.id)
+            .cluster_token(name)
+            .heal(!self.no_heal);
         let members = self.members.clone();
         let replica = match self.join {
             true => replica.join_once_added(members),

@@ -1,4 +1,4 @@
-"""Flips a bit on the disk of one replica. It must say so, and no line may be lost."""
+"""Flips a bit on the disk of one replica. It must heal, and no line may be lost."""
 
 import json
 import pathlib
@@ -52,16 +52,13 @@ def main():
             ask(three.port, "loki/api/v1/push", json.dumps(body).encode())
 
         damaged = leader % 3 + 1
-        others = [three.port + replica - 1 for replica in (1, 2, 3) if replica != damaged]
         subprocess.run(["kill", "-9", str(three.processes[damaged])], check=True)
         # It starts again after three seconds.
         time.sleep(0.5)
         flip_bit(f"{three.dir.name}/{damaged}", b"line 1000")
-        while "damaged" not in three.said():
-            time.sleep(0.1)
-        [reason] = {line for line in three.said().splitlines() if "damaged" in line}
-        print(f"replica {damaged} says: {reason}")
-        assert all(lines(port) == expected for port in others)
+        assert all(lines(port) == expected for port in three.ports())
+        log = pathlib.Path(three.dir.name, str(damaged))
+        assert b"is damaged at byte" in (log / "members").read_bytes(), "its mark names no repair"
 
         print(f"{LINES} lines, lost: 0")
 

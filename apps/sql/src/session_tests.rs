@@ -40,6 +40,7 @@ impl Database {
             join: false,
             data_dir: dir.path().to_owned(),
             listen: "127.0.0.1:0".to_owned(),
+            no_heal: false,
             with_parent: false,
         };
         let started = runtime.block_on(async { Service::start(&options, 0) });

@@ -16,6 +16,8 @@ pub struct Config {
     pub directory_id: u64,
     /// The number of this start, as [`Identity::number_start`] makes it. It should be greater than at any earlier start.
     pub boot: u64,
+    /// Whether it has joined a running group, and so is no initial member.
+    pub has_joined: bool,
     /// The heartbeat interval and the election timeout.
     pub timing: Timing,
     /// Whether this replica is a witness: it has no state machine, so it answers no reads, and leads only to hand
@@ -27,6 +29,8 @@ pub struct Config {
     /// How long an initial member without data waits for the others to say whether the group exists already
     /// (rule 13). With zero it doesn't ask.
     pub bootstrap_wait: Duration,
+    /// Whether an empty replica asks for the place of its former data directory, if the group knows it by one (rule 13).
+    pub asks_for_renewal: bool,
     /// The seed of the random election timeouts. Id and boot are mixed in, so all replicas may have the same seed.
     pub seed: u64,
     /// The most bytes of entries in one message. A single larger entry is still sent.
@@ -47,15 +51,18 @@ pub struct Config {
 impl Config {
     /// The defaults for a replica.
     pub fn new(identity: &Identity) -> Self {
+        let mut initial_members = identity.initial_members.iter();
         Self {
             cluster: identity.cluster,
             id: identity.replica,
             directory_id: identity.directory_id,
             boot: identity.boot,
+            has_joined: !initial_members.any(|member| member.id == identity.replica),
             timing: Timing::default(),
             witness: false,
             leases: None,
             bootstrap_wait: Duration::from_secs(10),
+            asks_for_renewal: true,
             seed: identity.directory_id,
             message_bytes_max: 256 << 10,
             in_flight_bytes_max: 4 << 20,

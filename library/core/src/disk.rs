@@ -49,7 +49,7 @@ impl Common {
                 term: self.term,
                 vote: self.vote,
                 committed: self.committed,
-                replaced_in: self.standing.replaced_in(),
+                replaced_in: self.replaced_in,
                 diverged_at: self.standing.diverged_at(),
                 lost_up_to: self.lost_up_to,
             },

@@ -98,6 +98,7 @@ impl Raft {
 
     /// Returns the request to all other voters.
     fn start_campaign(&mut self, term: u64, kind: VoteKind) -> RequestVote {
+        self.common.forget_newer_bindings();
         // A candidate forgets the leader. Otherwise it would refuse to vote for others while the leader is gone.
         self.become_follower(term, None);
         let request = RequestVote {
@@ -183,8 +184,9 @@ impl Raft {
         let common = &self.common;
         // A witness whose log begins later can't bring the candidate up to date. Another may, so that one goes first.
         let can_help = !common.config.witness || common.log.base().index <= last.index;
-        let is_follower = matches!(self.state, ServerState::Follower);
-        if is_follower && can_help && !common.is_able_to_lead() {
+        // Rule 6: a late request of a transfer may come from the leader itself.
+        let is_free = matches!(self.state, ServerState::Follower) && !common.has_live_leader();
+        if is_free && can_help && !common.is_able_to_lead() {
             self.election_timeout();
         }
     }
@@ -248,6 +250,7 @@ impl Raft {
         common.heartbeat_at = common.now.monotonic;
         common.last_contact = common.now.monotonic;
         common.reads.restart();
+        common.forget_newer_bindings();
         self.state = ServerState::Leader(Leader::new(common));
     }
 }

@@ -124,6 +124,8 @@ pub enum Change {
     Bind(ReplicaId, u64),
     /// Sets the timeouts of all replicas.
     SetTiming(Timing),
+    /// Lets a member that has lost its data only learn, until it has caught up again. The position is the newest that it still has.
+    Renew(ReplicaId, Position),
 }
 
 /// The state that a replica restores from its storage when it starts.

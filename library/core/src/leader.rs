@@ -104,7 +104,7 @@ impl Leader {
             Body::ReadIndexReply { .. } | Body::Answer(..) => {}
             // `raft.rs` handles these in any term.
             Body::RequestVote(_) | Body::LaterStart(_) => {}
-            Body::Removed(_) | Body::Replaced(_) => {}
+            Body::Removed(_) | Body::Replaced(_) | Body::Renew { .. } => {}
         }
     }
 

@@ -59,4 +59,5 @@ pub use output::*;
 pub use proposals::prefix_of;
 pub use questions::Question;
 pub use raft::Raft;
+pub use standing::RENEWAL_SILENCE;
 pub use types::*;

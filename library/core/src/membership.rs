@@ -104,6 +104,13 @@ impl Membership {
                 timing.check().map_err(|_| ChangeError::Timing(*timing))?;
                 self.timing = Some(*timing);
             }
+            Change::Renew(id, _) => {
+                let member = self.member_mut(*id)?;
+                if member.next_role == Some(Role::Voter) {
+                    member.next_role = Some(Role::Learner);
+                    member.promote_when_caught_up = true;
+                }
+            }
         }
         Ok(())
     }
@@ -206,6 +213,12 @@ impl Leader {
         }
         let next = common.log.membership().changed(changes);
         let next = next.map_err(Refusal::Change)?;
+        for change in changes {
+            if let Change::Renew(id, last) = change {
+                let check = self.check_renewal(common, *id, *last);
+                check.map_err(Refusal::Change)?;
+            }
+        }
         if next.is_joint() {
             let check = self.check_new_voters(common, &next);
             check.map_err(Refusal::Change)?;
@@ -250,6 +263,15 @@ impl Leader {
     /// Appends a membership to the log. It is in force at once.
     fn append_membership(&mut self, common: &mut Common, number: u64, next: &Membership) {
         let (last, now) = (common.log.last().index, common.now.monotonic);
+        for member in &next.members {
+            let is_other = common
+                .directory_id_of(member.id)
+                .is_some_and(|it| !member.may_be(it));
+            if let Some(progress) = self.progress.get_mut(&member.id).filter(|_| is_other) {
+                // Rule 13: a new data directory counts only for what it has itself.
+                *progress = Progress::new(last, progress.last_contact);
+            }
+        }
         let payload = next.to_bytes();
         let proposal = Proposal::new(EntryKind::Membership, crc32c(&payload), payload);
         self.append(common, number, proposal);

@@ -21,6 +21,9 @@ pub struct Message {
     pub to: ReplicaId,
     /// The id of the sender's data directory.
     pub from_directory_id: u64,
+    /// The version of the sender's newest membership, if that binds it to this data directory, and it has joined or was renewed.
+    /// Else zero.
+    pub bound_in: u64,
     /// The id of the recipient's data directory, if the sender knows it.
     pub to_directory_id: Option<u64>,
     /// The number of the sender's current start, as in [`Config::boot`](crate::Config::boot).
@@ -87,6 +90,13 @@ pub enum Body {
     Replaced(u64),
     /// The sender has heard of this start of the recipient, and ignores earlier ones.
     LaterStart(u64),
+    /// The sender has lost its data, and asks the leader to take its new data directory in place of the old one.
+    Renew {
+        /// The id of the old directory.
+        of: u64,
+        /// The sender's last entry.
+        last: Position,
+    },
 }
 
 /// RequestVote (Raft, figure 2).
@@ -301,12 +311,12 @@ impl Message {
     pub const OVERHEAD_BYTES: usize = 256;
 
     /// The version of this layout. It is the first byte of every encoded message.
-    pub const VERSION: u8 = 3;
+    pub const VERSION: u8 = 4;
 }
 
 codec_struct! {
     Message after Self::VERSION {
-        cluster, from, to, from_directory_id, to_directory_id, boot, term, body
+        cluster, from, to, from_directory_id, bound_in, to_directory_id, boot, term, body
     }
     Stamp { number, sent, round }
     RequestVote { number, kind, last }
@@ -330,6 +340,6 @@ codec_enum! {
         ForwardRefused(number, refusal) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
         TimeoutNow = 11, Removed(version) = 12, Heartbeat(heartbeat) = 13,
         BeginLogAfter(base) = 14, Replaced(version) = 15, LaterStart(boot) = 16, Ask(number, question) = 17,
-        Answer(number, answer) = 18,
+        Answer(number, answer) = 18, Renew { of, last } = 19,
     }
 }

@@ -85,6 +85,7 @@ impl Common {
             from: self.config.id,
             to,
             from_directory_id: self.config.directory_id,
+            bound_in: self.bound_in(),
             to_directory_id: self.directory_id_of(to),
             boot: self.config.boot,
             term,

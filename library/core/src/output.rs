@@ -157,6 +157,10 @@ pub enum ChangeError {
     Timing(Timing),
     /// The member is a witness. It doesn't stay leader, so it has no priority.
     Witness(ReplicaId),
+    /// The member is not renewed, because the leader has heard it within the last ten election timeouts, or has not led for so long.
+    StillAnswers(ReplicaId),
+    /// The member is not renewed, because it has a newer entry than the leader.
+    NewerLog(ReplicaId),
     /// The list of changes can't be decoded.
     Unreadable,
 }
@@ -196,7 +200,7 @@ pub enum RaftEvent {
     /// This replica was removed from the group. Its peers no longer answer.
     Removed,
     /// By the committed membership of this version, another data directory has this replica's id. So its own was wiped or
-    /// replaced. It neither votes nor campaigns until it is added to the group again (rule 13).
+    /// replaced. It neither votes nor campaigns until the group has renewed it, or has added it again (rule 13).
     Replaced(u64),
     /// The leader has another entry at this position than the one that is committed here. The replica must stop: it may
     /// have the last copy of committed entries. That is durable by now.

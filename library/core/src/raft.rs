@@ -89,7 +89,8 @@ pub(crate) struct Common {
     pub(crate) log: Log,
 
     pub(crate) standing: Standing,
-    /// As in [`HardState`](crate::HardState).
+    /// These two are as in [`HardState`](crate::HardState).
+    pub(crate) replaced_in: Option<u64>,
     pub(crate) lost_up_to: Option<Position>,
     /// The leader of this term, if it is known.
     pub(crate) leader: Option<ReplicaId>,
@@ -123,9 +124,9 @@ pub(crate) struct Common {
 
 codec_struct! {
     Common {
-        config, process, now, random, peers, outbox, term, vote, committed, log, standing, lost_up_to, leader, leaderless_terms, follower, reads,
-        last_contact, promised_until, election_at, heartbeat_at, own_timing, group_timing, no_step_down_before, disk, has_disk_space,
-        applying, out, reported
+        config, process, now, random, peers, outbox, term, vote, committed, log, standing, replaced_in, lost_up_to, leader,
+        leaderless_terms, follower, reads, last_contact, promised_until, election_at, heartbeat_at, own_timing, group_timing,
+        no_step_down_before, disk, has_disk_space, applying, out, reported
      }
 }
 
@@ -153,6 +154,7 @@ impl Raft {
                 .clamp(log.base().index, log.last().index),
             log,
             standing: Standing::new(&hard_state),
+            replaced_in: hard_state.replaced_in,
             lost_up_to: hard_state.lost_up_to,
             leader: None,
             leaderless_terms: 0,
@@ -177,6 +179,7 @@ impl Raft {
             common.append_if_membership(&entry);
         }
         common.follow_group_timing();
+        common.update_replaced();
         common.update_was_member();
         if common.log.membership().voters().eq([common.config.id]) {
             // The only voter need not wait for a leader.
@@ -296,22 +299,7 @@ impl Raft {
             return;
         }
         match self.common.admit(&message) {
-            Err(reason) => {
-                self.common
-                    .out
-                    .events
-                    .push(RaftEvent::Ignored(from, reason));
-                if reason == IgnoreReason::FormerBoot {
-                    self.common.tell_later_start(from);
-                }
-                // An initial member whose data directory was wiped learns that only by the answer.
-                let asks_for_vote = matches!(message.body, Body::RequestVote(_));
-                if reason == IgnoreReason::SenderDirectoryId && asks_for_vote {
-                    let directory_id = message.from_directory_id;
-                    self.common.tell_if_replaced(from, directory_id);
-                }
-                return;
-            }
+            Err(reason) => return self.ignore(&message, reason),
             Ok(true) => self.if_leader(|leader, common| leader.handle_restart(common, from)),
             Ok(false) => {}
         }
@@ -324,6 +312,8 @@ impl Raft {
             Body::Removed(version) => self.common.handle_removed(version),
             Body::LaterStart(boot) => self.common.handle_later_start(boot),
             Body::Replaced(version) => self.common.handle_replaced(version),
+            // Its directory is bound by now.
+            Body::Renew { .. } => {}
             // All others belong to their sender's term (Raft, section 5.1).
             body if term < self.common.term => self.common.reject_former_term(from, body),
             body => {
@@ -331,6 +321,24 @@ impl Raft {
                     self.handle_in_term(from, body);
                 }
             }
+        }
+    }
+
+    /// Reports a message that doesn't count (rule 7), and helps its sender or this replica to count again.
+    fn ignore(&mut self, message: &Message, reason: IgnoreReason) {
+        let (common, from) = (&mut self.common, message.from);
+        common.out.events.push(RaftEvent::Ignored(from, reason));
+        match (reason, &message.body) {
+            (IgnoreReason::FormerBoot, _) => common.tell_later_start(from),
+            // An initial member whose data directory was wiped learns that only by the answer.
+            (IgnoreReason::SenderDirectoryId, Body::RequestVote(_)) => {
+                common.tell_if_replaced(from, message.from_directory_id);
+            }
+            (IgnoreReason::SenderDirectoryId, _) => {
+                self.if_leader(|leader, common| leader.handle_renew(common, message));
+            }
+            (IgnoreReason::RecipientDirectoryId, _) => common.ask_for_renewal(message),
+            _ => {}
         }
     }
 
@@ -388,7 +396,7 @@ impl Raft {
             Body::Forward(_) | Body::ReadIndex(_) | Body::Ask(..) => {}
             // These are handled in any term, before this function.
             Body::RequestVote(_) | Body::LaterStart(_) => {}
-            Body::Removed(_) | Body::Replaced(_) => {}
+            Body::Removed(_) | Body::Replaced(_) | Body::Renew { .. } => {}
         }
     }
 

@@ -137,8 +137,8 @@ pub struct HardState {
     pub vote: Option<ReplicaId>,
     /// An index that is known to be committed. Nothing depends on it; it only makes restarts quicker.
     pub committed: u64,
-    /// The version of a committed membership that has this replica's id for another data directory. Then this replica
-    /// neither votes nor campaigns (rule 13).
+    /// The least version of a membership that has this replica's id for another data directory. Then this replica
+    /// neither votes nor campaigns until a later one binds it to this directory (rule 13). The version stays here after that.
     pub replaced_in: Option<u64>,
     /// A position at which a leader had another entry than the one that is committed here. Then this replica must not run:
     /// it may have the last copy of committed entries.

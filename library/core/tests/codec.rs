@@ -112,19 +112,20 @@ impl Any {
     }
 
     fn change(&mut self) -> Change {
-        match self.below(7) {
+        match self.below(8) {
             0 => Change::Add(self.member()),
             1 => Change::Remove(self.id()),
             2 => Change::SetRole(self.id(), self.role()),
             3 => Change::SetAddress(self.id(), self.address()),
             4 => Change::SetPriority(self.id(), self.number() as u32),
             5 => Change::Bind(self.id(), self.number()),
+            6 => Change::Renew(self.id(), self.position()),
             _ => Change::SetTiming(self.timing()),
         }
     }
 
     fn refusal(&mut self) -> Refusal {
-        let error = match self.below(12) {
+        let error = match self.below(13) {
             0 => ChangeError::UnderWay,
             1 => ChangeError::Unknown(self.id()),
             2 => ChangeError::Known(self.id()),
@@ -135,6 +136,8 @@ impl Any {
             7 => ChangeError::NoQuorum(self.some(Self::id)),
             8 => ChangeError::Witness(self.id()),
             9 => ChangeError::NobodyToLead,
+            10 => ChangeError::StillAnswers(self.id()),
+            11 => ChangeError::NewerLog(self.id()),
             _ => ChangeError::Unreadable,
         };
         match self.below(9) {
@@ -250,6 +253,10 @@ impl Any {
             15 => Body::LaterStart(self.number()),
             13 => Body::Ask(self.number(), self.payload()),
             14 => Body::Answer(self.number(), self.payload()),
+            17 => Body::Renew {
+                of: self.number(),
+                last: self.position(),
+            },
             _ => Body::TimeoutNow,
         }
     }
@@ -277,6 +284,7 @@ impl Any {
             from: self.id(),
             to: self.id(),
             from_directory_id: self.number(),
+            bound_in: self.number(),
             to_directory_id: self.maybe(Self::number),
             boot: self.number(),
             term: self.number(),
@@ -416,6 +424,7 @@ fn the_bytes_of_a_message_are_these() {
         from: ReplicaId(2),
         to: ReplicaId(3),
         from_directory_id: 0xf0,
+        bound_in: 0xb0,
         to_directory_id: Some(0xf1),
         boot: 4,
         term: 7,
@@ -438,8 +447,8 @@ fn the_bytes_of_a_message_are_these() {
         bytes.collect()
     };
     let expected = [
-        "03".to_owned(),                     // version
-        numbers(&[9, 2, 3, 0xf0]),           // cluster, from, to, from_directory_id
+        "04".to_owned(),                     // version
+        numbers(&[9, 2, 3, 0xf0, 0xb0]),     // cluster, from, to, from_directory_id, bound_in
         "01".to_owned() + &numbers(&[0xf1]), // to_directory_id
         numbers(&[4, 7]),                    // boot, term
         "03".to_owned(),                     // AppendEntries

@@ -117,6 +117,7 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
             from: message.to,
             to: message.from,
             from_directory_id: 103,
+            bound_in: 0,
             to_directory_id: None,
             body: Body::RequestVoteReply(RequestVoteReply {
                 number: vote.number,
@@ -428,6 +429,7 @@ fn acknowledged(message: &Message) -> Option<Message> {
         from: message.to,
         to: message.from,
         from_directory_id: 102,
+        bound_in: 0,
         to_directory_id: None,
         body: Body::AppendEntriesReply(AppendEntriesReply {
             stamp: append.stamp,

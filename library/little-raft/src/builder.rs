@@ -1,8 +1,9 @@
-//! From a description to a running replica. `checks.rs` finds what contradicts itself, and `joining.rs` asks the group
-//! to join.
+//! From a description to a running replica. `checks.rs` finds what contradicts itself, `joining.rs` asks the group
+//! to join, and `healing.rs` starts a member that has lost data.
 
 mod checks;
 mod cluster;
+mod healing;
 mod joining;
 
 use std::marker::PhantomData;
@@ -17,17 +18,19 @@ use little_raft_net::Tls;
 
 use crate::clock;
 use crate::cluster::Cluster;
-use crate::engine::{ApplierConfig, EngineConfig, Opening};
+use crate::engine::{ApplierConfig, EngineConfig};
 use crate::error::StartError;
 use crate::event::{Event, Listener, Observer};
+use crate::heal::Healing;
+use crate::heal::keeper::MarkKeeper;
 use crate::identity::{cluster_id, is_bootstrapped_by, random};
 #[cfg(feature = "wal")]
 use crate::record::RecordFiles;
 use crate::replica::Replica;
-use crate::runtime::{RecordKeeper, Runtime};
+use crate::runtime::{Keepers, RecordKeeper, Runtime};
 use crate::skip::Notes;
 use crate::state_machine::StateMachine;
-use crate::storage::{Bootstrap, Storage};
+use crate::storage::Storage;
 use crate::testing::Partition;
 
 impl<M: StateMachine> Replica<M> {
@@ -52,6 +55,10 @@ pub struct Builder<M> {
     cluster_id: Option<u64>,
     token: String,
     data_dir: Option<PathBuf>,
+    heals: bool,
+    healing: Option<Healing>,
+    /// An empty initial member waits for all the others.
+    waits_for_all: bool,
     listen: Vec<String>,
     #[cfg(feature = "net")]
     tls: Option<Tls>,
@@ -86,6 +93,9 @@ impl<M: StateMachine> Builder<M> {
             cluster_id: None,
             token: String::new(),
             data_dir: None,
+            heals: true,
+            healing: None,
+            waits_for_all: false,
             listen: Vec::new(),
             #[cfg(feature = "net")]
             tls: None,
@@ -428,18 +438,19 @@ impl<M: StateMachine> Builder<M> {
 
     /// Starts the replica: opens its storage, brings `machine` to the state that is remembered, joins the cluster.
     ///
+    /// If its log is damaged, this blocks for some seconds, while it asks its group to let it [heal](crate::heal).
+    ///
     /// # Errors
     /// When the description contradicts itself or what is remembered, or when storage, cluster or machine fail. Each
     /// error says what to do.
-    pub fn start(mut self, machine: M) -> Result<Replica<M>, StartError> {
+    pub fn start(mut self, mut machine: M) -> Result<Replica<M>, StartError> {
         self.check()?;
-        let keeper = self.record_keeper();
+        self.complete_healing();
+        let record = self.record_keeper();
         let notes = self
             .has_data_dir()
             .then(|| Notes::new(&self.chosen_data_dir()));
-        let storage = self.take_storage()?;
-        let bootstrap = self.bootstrap(&*storage)?;
-        let opening = Opening::open(storage, &bootstrap, machine, clock::now())?;
+        let (opening, bootstrap, mark) = self.open_or_repair(&mut machine)?;
         let identity = opening.identity().clone();
         let is_recovered = bootstrap.cluster != identity.cluster;
         if is_recovered && bootstrap.initial_members != identity.initial_members {
@@ -456,12 +467,18 @@ impl<M: StateMachine> Builder<M> {
         }
         let config = self.config(&identity, cluster.max_message_bytes());
         self.engine.random = crate::identity::random() as u32;
-        let begun = opening.begin(config, self.engine, self.applier, clock::now())?;
+        let begun = opening.begin(machine, config, self.engine, self.applier, clock::now())?;
         let command_bytes_max = cluster.max_message_bytes()
             - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);
         let piece_bytes = self.piece_bytes(cluster.max_message_bytes());
         let observer = Observer::new(self.id, self.listener);
-        let runtime = Runtime::start(begun, cluster, observer, piece_bytes, keeper, notes)?;
+        let mark = (self.healing).map(|healing| MarkKeeper::new(healing, identity.clone(), mark));
+        let keepers = Keepers {
+            record,
+            notes,
+            mark,
+        };
+        let runtime = Runtime::start(begun, cluster, observer, piece_bytes, keepers)?;
         let replica = Replica::new(runtime, command_bytes_max, identity.cluster, has_hosts);
         #[cfg(feature = "net")]
         replica.answer_callers(crate::client::answer);
@@ -477,16 +494,11 @@ impl<M: StateMachine> Builder<M> {
         piece_bytes.min(message_bytes_max / 2)
     }
 
-    fn bootstrap(&self, storage: &dyn Storage) -> Result<Bootstrap, StartError> {
-        let (cluster, initial_members) = match self.joins {
+    /// Returns the cluster and the initial members that the description stands for.
+    fn described_cluster(&self, storage: &dyn Storage) -> Result<(u64, Vec<Member>), StartError> {
+        Ok(match self.joins {
             true => (self.cluster_to_join(storage)?, Vec::new()),
             false => self.cluster_to_found(storage),
-        };
-        Ok(Bootstrap {
-            cluster,
-            replica: self.id,
-            directory_id: random(),
-            initial_members,
         })
     }
 
@@ -505,6 +517,10 @@ impl<M: StateMachine> Builder<M> {
         config.timing = self.timing;
         config.leases = self.leases;
         config.seed = random();
+        config.asks_for_renewal = self.heals;
+        if self.waits_for_all {
+            config.bootstrap_wait = healing::FOR_EVER;
+        }
         config.witness = M::is_witness();
         config.message_bytes_max = config.message_bytes_max.min(message_bytes_max / 2);
         config.uncommitted_bytes_max = self.engine.proposals_bytes_max;

@@ -9,6 +9,7 @@ pub use little_raft_core::{Campaign, IgnoreReason, RaftEvent, StepDown, VoteRefu
 use little_raft_core::{Membership, Position, ReplicaId};
 
 use crate::error::StopReason;
+use crate::heal::Repair;
 
 pub(crate) use text::explain;
 
@@ -33,6 +34,8 @@ pub enum Event {
     DiskFull,
     /// The log can grow again.
     DiskFree,
+    /// This replica has begun to [heal](crate::heal), or is whole again if the repair has ended.
+    Healing(Repair),
     /// Something failed that the replica tries again, or can do without. The text says what, and why.
     Warning(String),
     /// A batch of writes has passed this stage, and spent this time in it.
@@ -114,7 +117,7 @@ impl Observer {
             ) => {
                 tracing::debug!(%id, "{event}");
             }
-            Event::Raft(RaftEvent::Replaced(_) | RaftEvent::LostEntries(..)) => {
+            Event::Raft(RaftEvent::LostEntries(..)) => {
                 tracing::error!(%id, "{event}");
             }
             Event::Stopped(reason) if reason.is_failure() => tracing::error!(%id, "{event}"),
@@ -123,11 +126,16 @@ impl Observer {
                 tracing::info!(%id, "{event}");
             }
             Event::Raft(
-                RaftEvent::SteppedDown(_) | RaftEvent::Ignored(..) | RaftEvent::StaleStart,
+                RaftEvent::SteppedDown(_)
+                | RaftEvent::Ignored(..)
+                | RaftEvent::StaleStart
+                | RaftEvent::Replaced(_),
             ) => {
                 tracing::warn!(%id, "{event}");
             }
-            Event::DiskFull | Event::Warning(_) => tracing::warn!(%id, "{event}"),
+            Event::DiskFull | Event::Healing(_) | Event::Warning(_) => {
+                tracing::warn!(%id, "{event}")
+            }
             _ => tracing::info!(%id, "{event}"),
         }
     }

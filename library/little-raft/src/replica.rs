@@ -545,6 +545,12 @@ impl<M: StateMachine> Replica<M> {
         self.handle.runtime.answer_callers(answer);
     }
 
+    /// The version of its state machine, as its user has named it.
+    #[cfg(feature = "net")]
+    pub(crate) fn version(&self) -> &str {
+        &self.handle.runtime.version
+    }
+
     pub(crate) fn new(
         runtime: Arc<Runtime<M>>,
         command_bytes_max: usize,

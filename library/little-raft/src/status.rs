@@ -13,6 +13,7 @@ use thiserror::Error;
 use self::pace::Pace;
 use crate::clock;
 use crate::error::{Refused, StopReason, TransferError};
+use crate::heal::Repair;
 use crate::pending::{Abandoned, Answer, Pending, Receipt};
 
 /// The status of a replica.
@@ -57,6 +58,8 @@ pub struct Status {
     pub fitting_timing: Timing,
     /// The last replica that refused this one, and its reason, as long as this one has no leader.
     pub refused: Option<Refused>,
+    /// Its last [repair](crate::heal), which may still be under way.
+    pub repair: Option<Repair>,
     /// Why it no longer runs; nothing while it does.
     pub stopped: Option<StopReason>,
 }
@@ -195,6 +198,8 @@ struct Inner {
     contact: u64,
     /// How far the group's time is ahead of the monotonic clock, in nanoseconds.
     time_ahead: u64,
+    /// The index after which the log begins.
+    log_base: u64,
     /// Rises with every change that watchers are told.
     version: u64,
     watchers: Vec<Answer<Status, WatchEnded>>,
@@ -224,6 +229,7 @@ impl SharedStatus {
             flush: Duration::ZERO,
             fitting_timing: Timing::default(),
             refused: None,
+            repair: None,
             stopped: None,
         };
         Self {
@@ -233,6 +239,7 @@ impl SharedStatus {
                 status,
                 contact: raft.last_contact(),
                 time_ahead,
+                log_base: raft.base().index,
                 version: 1,
                 watchers: Vec::new(),
                 conditions: Vec::new(),
@@ -243,6 +250,16 @@ impl SharedStatus {
 
     pub(crate) fn get(&self) -> Status {
         self.status_in(&self.lock())
+    }
+
+    /// Returns the index after which the log begins.
+    pub(crate) fn log_base(&self) -> u64 {
+        self.lock().log_base
+    }
+
+    pub(crate) fn set_repair(&self, repair: Option<Repair>) {
+        self.lock().status.repair = repair;
+        self.look_at_conditions();
     }
 
     pub(crate) fn watch(self: &Arc<Self>) -> StatusWatch {
@@ -304,6 +321,7 @@ impl SharedStatus {
         let mut inner = self.lock();
         inner.contact = raft.last_contact();
         inner.time_ahead = time_ahead;
+        inner.log_base = raft.base().index;
         if raft.state() != State::Leader {
             inner.pace.round_trips.clear();
         }

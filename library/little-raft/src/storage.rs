@@ -129,6 +129,11 @@ pub trait SnapshotFiles: Send + Sync + 'static {
     /// When it is not there, or can't be read.
     fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError>;
 
+    /// The positions of the snapshots, so that they can be checked for damage now and then; default: none.
+    fn positions(&self) -> Vec<Position> {
+        Vec::new()
+    }
+
     /// Removes the snapshots at `index` and before it: the state machine is durable, and needs them no more.
     ///
     /// # Errors

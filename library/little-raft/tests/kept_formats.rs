@@ -134,8 +134,8 @@ fn kept_messages_are_read_and_written_alike() {
 /// The kinds of messages that were added later.
 const NEWER_KINDS: [u8; 0] = [];
 
-/// The size of a message up to its kind: the version, six numbers, and an optional number.
-const ENVELOPE_BYTES: usize = 1 + 6 * 8 + 9;
+/// The size of a message up to its kind: the version, seven numbers, and an optional number.
+const ENVELOPE_BYTES: usize = 1 + 7 * 8 + 9;
 
 /// Returns the values in a message, in order. Field names are left out, since they may change.
 fn values_of(message: &Message) -> String {

@@ -106,6 +106,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         from: ids[0],
         to: ids[1],
         from_directory_id: 1,
+        bound_in: 0,
         to_directory_id: None,
         boot: 1,
         term: 1,

@@ -335,8 +335,8 @@ fn another_version_is_refused_with_text() {
     stream.read_to_end(&mut answer).unwrap();
     assert_eq!((&answer[..4], answer[8]), (&b"LRan"[..], 1));
     let text = String::from_utf8_lossy(&answer[9..answer.len() - 4]).into_owned();
-    assert!(text.contains("wire version 4, this replica 3"), "{text}");
-    two.recorder.wait_refusal("wire version 4, this replica 3");
+    assert!(text.contains("wire version 5, this replica 4"), "{text}");
+    two.recorder.wait_refusal("wire version 5, this replica 4");
 }
 
 /// Fails if a message reaches the replica that has the wanted one's address, or if the wanted one is not found.

@@ -9,8 +9,8 @@ use little_raft_core::ReplicaId;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{} is damaged at byte {offset}: {what}; this replica can't be trusted with its votes and entries any more: \
-     while a majority of the others is up, remove it from its group, move the directory aside and add it anew; otherwise \
-     keep all directories, and recover the group or restore a backup",
+     while a majority of the others is up, it heals by itself, or else remove it from its group, move the directory aside and add \
+     it anew; otherwise keep all directories, and recover the group or restore a backup",
     file.display()
 )]
 pub struct Damage {

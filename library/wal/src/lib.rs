@@ -10,8 +10,9 @@
 //! Reading order: `FORMAT.md` describes the files and their invariants. Begin the code with `wal.rs`, which opens the
 //! log and appends to it. `segment.rs` and `record.rs` encode the bytes, `log_state.rs` holds the log's state,
 //! `recovery.rs` reads the segments after a start, `upkeep.rs` prepares and drops segments. `snapshot.rs` stands alone.
-//! `survivor.rs` and `plan.rs` serve a replica whose group has lost its majority.
+//! `survivor.rs` and `plan.rs` serve a replica whose group has lost its majority, and `damaged.rs` one that gives up its data.
 
+mod damaged;
 mod directory;
 mod disk;
 mod error;
@@ -33,6 +34,7 @@ mod wal;
 #[cfg(test)]
 mod tests;
 
+pub use damaged::DamagedDirectory;
 pub use disk::{Disk, DiskFile, DiskLock};
 pub use error::{AppendError, Damage, OpenError, ReadError};
 pub use identity::{Bootstrap, fresh_directory_id};

@@ -72,9 +72,30 @@ pub(crate) fn recover(
     directory_id: u64,
     listed: Listed,
 ) -> Result<Found, OpenError> {
+    read_segments(disk, dir, listed, &mut Scan::new(directory_id))
+}
+
+/// Returns the log as it is up to the first damage.
+pub(crate) fn readable_part(
+    disk: &dyn Disk,
+    dir: &Path,
+    directory_id: u64,
+    listed: Listed,
+) -> LogState {
+    let mut scan = Scan::new(directory_id);
+    let found = read_segments(disk, dir, listed, &mut scan);
+    found.map_or(scan.log, |found| found.log)
+}
+
+fn read_segments(
+    disk: &dyn Disk,
+    dir: &Path,
+    listed: Listed,
+    scan: &mut Scan,
+) -> Result<Found, OpenError> {
     let mut opened = Vec::new();
     for number in listed.first..=listed.last {
-        opened.push(open_segment(disk, dir, directory_id, number)?);
+        opened.push(open_segment(disk, dir, scan.directory_id, number)?);
     }
     // Only the newest segment may be prepared and not begun.
     let (newest, begun) = match opened.pop() {
@@ -86,14 +107,6 @@ pub(crate) fn recover(
         None => unreachable!("a list names at least one segment"),
     };
     let begun = all_begun(begun)?;
-    let mut scan = Scan {
-        log: LogState::default(),
-        chain: Chain {
-            next: 0,
-            checksum: 0,
-        },
-        directory_id,
-    };
     let (mut held, mut end, mut spare, mut torn) = (Vec::new(), None, newest, None);
     let mut must_roll = false;
     for (place, (segment, header)) in begun.iter().enumerate() {
@@ -128,7 +141,7 @@ pub(crate) fn recover(
     }
     scan.check_log(&active)?;
     Ok(Found {
-        log: scan.log,
+        log: std::mem::take(&mut scan.log),
         segments: held.into_iter().map(|held| (held.number, held)).collect(),
         active,
         end: end.offset,
@@ -209,6 +222,17 @@ struct Scan {
 }
 
 impl Scan {
+    fn new(directory_id: u64) -> Self {
+        Self {
+            log: LogState::default(),
+            chain: Chain {
+                next: 0,
+                checksum: 0,
+            },
+            directory_id,
+        }
+    }
+
     /// Replays a segment's batches. `stop` is the end that the next segment recorded for this one, if there is a next
     /// one.
     fn segment(

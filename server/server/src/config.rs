@@ -8,6 +8,8 @@ use clap::{Args, ValueEnum};
 use little_raft::ReplicaId;
 use little_raft::Timing;
 use little_raft::builtin::Tls;
+use little_raft::heal::Healing;
+use little_raft::storage::Identity;
 use little_raft::testing::Partition;
 use little_raft_cli::times::seconds;
 
@@ -23,6 +25,7 @@ mod error;
 mod etcd_flags;
 pub(crate) mod file;
 pub mod go_flags;
+mod healing;
 mod initial_members;
 mod limits;
 mod peer_certificates;
@@ -41,6 +44,7 @@ pub use ciphers::{CipherArgs, TlsVersion};
 pub use client_ports::{ClientPort, Content};
 pub use error::ConfigError;
 pub use etcd_flags::EtcdFlags;
+pub use healing::HealingArgs;
 pub use initial_members::{InitialMember, MemberArgs};
 pub(crate) use initial_members::{names, replica_id};
 pub use peer_certificates::PeerCertificateArgs;
@@ -153,6 +157,9 @@ pub struct ServeArgs {
     /// The name of that flag in etcd 3.5.
     #[arg(long, hide = true, value_parser = seconds)]
     pub experimental_watch_progress_notify_interval: Option<Duration>,
+    /// How the member heals.
+    #[command(flatten)]
+    pub healing: HealingArgs,
     /// Log level: error, warn, info, debug or trace.
     #[arg(long, default_value = "info", value_parser = log_level)]
     pub log_level: tracing::Level,
@@ -162,6 +169,22 @@ pub struct ServeArgs {
     /// etcd's flags that mean nothing here.
     #[command(flatten)]
     pub unused: EtcdFlags,
+}
+
+impl ServeArgs {
+    fn joins(&self) -> bool {
+        self.join.is_some() || self.initial_cluster_state == ClusterState::Existing
+    }
+
+    /// Whether these flags can start an empty directory in place of this member. A member that has begun needs none of them, so they
+    /// may be gone. They would then describe a new cluster of one.
+    fn is_first_start_of(&self, former: &Identity) -> bool {
+        let described = self.member.initial_members();
+        described.is_ok_and(|(own, all)| {
+            let has_others = self.join.is_some() || all.len() > 1;
+            has_others && (self.joins() || own.id == former.replica)
+        })
+    }
 }
 
 /// Reads a log level. etcd has more names for the gravest one.
@@ -204,6 +227,8 @@ pub struct Config {
     /// Whether this replica has started in its data directory before. Then that directory decides who it is and in which
     /// cluster, whatever the flags say that begin with --initial.
     pub has_begun: bool,
+    /// The member that has lived in the data directory, by its mark.
+    pub former_id: Option<ReplicaId>,
     /// Whether this replica joins an existing cluster, now or earlier, instead of bootstrapping one.
     pub joins: bool,
     /// The `host:port` of the member that accepts this replica at its first start.
@@ -217,6 +242,12 @@ pub struct Config {
     pub initial_members: Vec<InitialMember>,
     /// The data directory.
     pub data_dir: PathBuf,
+    /// How this member heals, unless that is off.
+    pub healing: Option<Healing>,
+    /// The time between two passes over the store, if there are any.
+    pub scrub_interval: Option<Duration>,
+    /// Whether an empty initial member waits for all the others.
+    pub waits_for_all: bool,
     /// The cluster's token.
     pub token: String,
     /// The ports where the server listens for clients.
@@ -270,14 +301,18 @@ impl Config {
         check_timing(args)?;
         let data_dir = args.data_dir.clone();
         let data_dir = data_dir.unwrap_or_else(|| args.member.default_data_dir());
-        let recorded = recorded(&data_dir);
+        let healing = args.healing.healing(&data_dir);
+        let former = healing.as_ref().map_or(Ok(None), Healing::former_member);
+        let former = former.map_err(|error| ConfigError::NoVolume(error.to_string()))?;
+        let former_id = former.as_ref().map(|it| it.replica);
+        let recorded = recorded(&data_dir).or(former.filter(|it| !args.is_first_start_of(it)));
         let (own, mut initial_members) = match &recorded {
             Some(identity) => args.member.recorded(identity)?,
             None => args.member.initial_members()?,
         };
         let joins = match &recorded {
             Some(identity) => identity.initial_members.is_empty(),
-            None => args.join.is_some() || args.initial_cluster_state == ClusterState::Existing,
+            None => args.joins(),
         };
         let has_begun = recorded.is_some();
         if !has_begun && !joins {
@@ -311,12 +346,19 @@ impl Config {
             name: own.name,
             peer_url: own.peer_url,
             has_begun,
+            former_id,
             joins,
             join_at: address_in("--join", args.join.as_ref())?,
             moved_to: address_in("--advertise-peer-url", args.advertise_peer_url.as_ref())?,
             is_witness: args.witness,
             initial_members,
             data_dir,
+            healing: match peer_tls.clone() {
+                Some(tls) => healing.map(|healing| healing.tls(tls)),
+                None => healing,
+            },
+            scrub_interval: args.healing.scrub_interval(),
+            waits_for_all: args.healing.wait_for_all_initial_members,
             token: args.member.initial_cluster_token.clone(),
             client_ports,
             access: args.access.access(),

@@ -61,7 +61,8 @@ fn kind(event: &Event) -> Option<Kind> {
         Event::SnapshotTaken(_) | Event::SnapshotSent(_) | Event::SnapshotReceived(..) => {
             Kind::Data
         }
-        Event::DiskFree => Kind::Data,
+        Event::Healing(repair) if repair.ended.is_none() => Kind::Trouble,
+        Event::DiskFree | Event::Healing(_) => Kind::Data,
         Event::Flushed(time) if *time >= SLOW_FLUSH => Kind::Trouble,
         Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
         Event::Stopped(reason) if reason.is_failure() => Kind::Trouble,

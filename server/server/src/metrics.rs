@@ -42,6 +42,8 @@ pub struct Metrics {
     /// In the order of [`Stage`](little_raft::event::Stage).
     stages: [Histogram; 4],
     elections: IntCounterVec,
+    is_healing: IntGauge,
+    last_repair: IntGauge,
 }
 
 /// The metrics of the store's file.
@@ -218,6 +220,11 @@ impl Metrics {
             stages: ["queued", "flushed", "committed", "applied"]
                 .map(|stage| stages.with_label_values(&[stage])),
             elections,
+            is_healing: to.gauge("little_raft_is_healing", "1 while this member gets its lost data again."),
+            last_repair: to.gauge(
+                "little_raft_last_repair_timestamp_seconds",
+                "When this member last found damage or an empty directory, as far as this process has seen.",
+            ),
             registry: to.0,
         })
     }
@@ -259,6 +266,12 @@ impl Metrics {
                 if leader != 0 && leader != before {
                     self.leader_changes.inc();
                 }
+            }
+            Event::Healing(repair) => {
+                self.is_healing.set(repair.ended.is_none().into());
+                let began = repair.began.duration_since(std::time::UNIX_EPOCH);
+                self.last_repair
+                    .set(signed(began.unwrap_or_default().as_secs()));
             }
             Event::Raft(RaftEvent::Campaigns(cause)) => {
                 let cause = match cause {

@@ -3,17 +3,18 @@
 mod announce;
 mod compactor;
 mod early;
+mod error;
 mod expected;
 pub mod lessor;
 mod page;
 mod parent;
+mod process;
+mod scrub;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -25,150 +26,32 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::dispatch::Routers;
 use crate::api::witness::Witness;
-use crate::api::{Api, BACKUPS_MAX, Endings, Jwt, JwtError, Simple, Tokens};
+use crate::api::{Api, BACKUPS_MAX, Endings, Jwt, Simple, Tokens};
 use crate::command::MemberAttributes;
-use crate::config::{
-    self, Address, AuthToken, Config, ConfigError, Content, ServeArgs, environment,
-};
-use crate::data_dir::{self, DirError, log_dir, store_file};
+use crate::config::{self, Address, AuthToken, Config, Content, ServeArgs, environment};
+use crate::data_dir::{self, log_dir, store_file};
 use crate::metrics::Metrics;
 use crate::node::{self, Node};
 use crate::port::connections::{self, Clients};
 use crate::port::http;
 use crate::port::listener::{Listener, listen};
-use crate::port::tls::{Handshakes, TlsError};
-use crate::skip;
-use crate::store::{Store, StoreError};
+use crate::port::tls::Handshakes;
+use crate::store::Store;
 use crate::views::Views;
 use crate::watch::Hub;
 use announce::announce;
 use early::Early;
-use little_raft::error::{StartError, StopReason, StorageError};
+pub use error::ServeError;
+use little_raft::error::StopReason;
 use little_raft::{Builder, Replica, StateMachine, Timing};
 
 /// Time that requests under way get to finish when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that a proposal or read may take, in addition to two election timeouts. etcd gives up after the same time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The fewest threads of the runtime: a storage read that blocks one thread must not block all others.
-const RUNTIME_THREADS_MIN: usize = 4;
 
 /// The clients of a port, and what they find there.
 type Port = (Clients, Content);
-
-/// The error that ended serving.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ServeError {
-    /// The settings can't be used.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// The store can't be used.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The data directory can't be used.
-    #[error(transparent)]
-    DataDir(#[from] DirError),
-    /// The certificates can't be used.
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    /// The keys for tokens can't be used.
-    #[error(transparent)]
-    Jwt(#[from] JwtError),
-    /// The port can't be used.
-    #[error("can't listen on {address}: {source}; {}", where_else(source, flag))]
-    Listen {
-        /// The address.
-        address: Address,
-        /// The flag that sets the address.
-        flag: &'static str,
-        /// The error of the operating system.
-        source: io::Error,
-    },
-    /// The cluster has recorded this member as the other kind: as a witness, or as a full replica.
-    #[error(
-        "its cluster has this member for {}: remove the member, add it anew with another data directory, and start it \
-         {} --witness",
-        if *.is_witness { "a full one" } else { "a witness" },
-        if *.is_witness { "without" } else { "with" }
-    )]
-    RoleMismatch {
-        /// Whether this replica was started as a witness.
-        is_witness: bool,
-    },
-    /// The replica couldn't start.
-    #[error("the replica can't start: {0}")]
-    Start(StartError),
-    /// The replica stopped because of a failure.
-    #[error("the replica stopped: {0}")]
-    Stopped(StopReason),
-    /// The store panicked at a command.
-    #[error(
-        "the replica stopped: {reason}\nIf no corrected program is at hand, skip this entry on each member that stops at it:\n  {skip}"
-    )]
-    Command {
-        /// The entry and the text of the panic.
-        reason: StopReason,
-        /// The command line that skips the entry.
-        skip: String,
-    },
-    /// The operating system refused.
-    #[error("can't {action}: {source}")]
-    System {
-        /// The action that failed.
-        action: &'static str,
-        /// The error of the operating system.
-        source: io::Error,
-    },
-}
-
-impl From<StartError> for ServeError {
-    fn from(error: StartError) -> Self {
-        match error {
-            StartError::IsWitness { .. } => Self::RoleMismatch { is_witness: false },
-            StartError::NoWitness { .. } => Self::RoleMismatch { is_witness: true },
-            error => Self::Start(error),
-        }
-    }
-}
-
-impl ServeError {
-    /// Returns the error for the replica in `data_dir`, which has stopped because of a failure.
-    pub fn stopped(reason: StopReason, data_dir: &Path) -> Self {
-        match reason {
-            StopReason::Command { entry, .. } => {
-                let skip = skip::command_line(data_dir, entry);
-                Self::Command { reason, skip }
-            }
-            reason => Self::Stopped(reason),
-        }
-    }
-
-    /// Returns 2 for bad usage, 3 for damaged data, else 1.
-    pub fn exit_code(&self) -> ExitCode {
-        match self {
-            Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
-            Self::Store(StoreError::Damaged { .. }) => ExitCode::from(3),
-            Self::Start(error) if is_damage(error) => ExitCode::from(3),
-            _ => ExitCode::from(1),
-        }
-    }
-}
-
-fn is_damage(error: &StartError) -> bool {
-    matches!(
-        error,
-        StartError::Damaged(_) | StartError::Storage(StorageError::Damaged(_))
-    )
-}
-
-/// Returns advice for a port that can't be used.
-fn where_else(refused: &io::Error, flag: &str) -> String {
-    match data_dir::is_out_of_files(refused) {
-        true => data_dir::remedy(refused).into(),
-        false => format!("choose another with {flag}"),
-    }
-}
 
 /// Serves until a signal asks to stop, or the replica can't continue.
 ///
@@ -192,27 +75,11 @@ pub fn serve(args: &ServeArgs) -> Result<(), ServeError> {
 }
 
 fn serve_with(args: &ServeArgs) -> Result<(), ServeError> {
-    let partition = args.exit_with_stdin.then(parent::obey);
     let unused = args.unused.warnings()?;
     for warning in unused.into_iter().chain(environment::warnings(variables())) {
         tracing::warn!("{warning}");
     }
-    let mut config = Config {
-        partition,
-        ..Config::new(args)?
-    };
-    expected::take_id(&mut config);
-    let threads =
-        std::thread::available_parallelism().map_or(RUNTIME_THREADS_MIN, |count| count.get());
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(threads.max(RUNTIME_THREADS_MIN))
-        .enable_all()
-        .build()
-        .map_err(|source| ServeError::System {
-            action: "start the runtime",
-            source,
-        })?;
-    runtime.block_on(run(config))
+    process::serve_and_heal(args)
 }
 
 /// Returns the names of all environment variables. A name that isn't text is no setting.
@@ -231,7 +98,7 @@ fn start_logging(args: &ServeArgs) {
     drop(subscriber.try_init());
 }
 
-async fn run(config: Config) -> Result<(), ServeError> {
+async fn run(config: Config, stopping: watch::Receiver<bool>) -> Result<(), ServeError> {
     if config.has_begun {
         let (id, dir) = (config.id, config.data_dir.display());
         tracing::info!(
@@ -249,7 +116,6 @@ async fn run(config: Config) -> Result<(), ServeError> {
              certificates (--peer-cert-file)"
         );
     }
-    let stopping = stop_signal()?;
     let places = connections::places(config.message_bytes_max());
     // The ports are opened first: a port in use is the most common mistake, and should leave no directory behind.
     let mut ports = Vec::new();
@@ -345,6 +211,9 @@ async fn serve_store(
         let compacting = compactor::run(Arc::clone(&api), retention);
         tokio::spawn(compacting)
     });
+    if let Some(interval) = config.scrub_interval {
+        tokio::spawn(scrub::run(api.reader.clone(), interval));
+    }
     let routers = Routers {
         group: page::router(&api, config),
         ..Arc::clone(&api).routers()
@@ -489,6 +358,13 @@ fn group<M: StateMachine>(
     if let Some(address) = &config.moved_to {
         builder = builder.address(address);
     }
+    builder = match &config.healing {
+        Some(healing) => builder.healing(healing.clone()),
+        None => builder.heal(false),
+    };
+    if config.waits_for_all {
+        builder = builder.wait_for_all_initial_members();
+    }
     let timing = Timing {
         heartbeat: config.heartbeat,
         election: config.election_timeout,
@@ -551,7 +427,10 @@ async fn serve_all(
         reason = broken => Some(reason),
     };
     tracing::info!("stopping");
-    notify(NotifyState::Stopping);
+    // After a failure the member may heal. systemd would end it if it had said that it stops.
+    if failure.is_none() {
+        notify(NotifyState::Stopping);
+    }
     stop_servers.cancel();
     let finished = async { while servers.join_next().await.is_some() {} };
     if tokio::time::timeout(STOP_TIMEOUT, finished).await.is_err() {
@@ -566,30 +445,4 @@ pub(crate) fn notify(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
         tracing::warn!(%error, "the service manager can't be reached at NOTIFY_SOCKET");
     }
-}
-
-fn stop_signal() -> Result<watch::Receiver<bool>, ServeError> {
-    use tokio::signal::unix::{SignalKind, signal};
-
-    let failed = |source| ServeError::System {
-        action: "listen for signals",
-        source,
-    };
-    let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
-    let (sender, receiver) = watch::channel(false);
-    tokio::spawn(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-        sender.send_replace(true);
-        // A second signal ends the process at once.
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-        std::process::exit(1);
-    });
-    Ok(receiver)
 }

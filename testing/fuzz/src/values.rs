@@ -130,13 +130,14 @@ pub fn identity(u: &mut Unstructured<'_>) -> Result<Identity> {
 }
 
 fn change(u: &mut Unstructured<'_>) -> Result<Change> {
-    Ok(match u.int_in_range(0..=6)? {
+    Ok(match u.int_in_range(0..=7)? {
         0 => Change::Add(member(u)?),
         1 => Change::Remove(id(u)?),
         2 => Change::SetRole(id(u)?, role(u)?),
         3 => Change::SetAddress(id(u)?, address(u)?),
         4 => Change::SetPriority(id(u)?, u.arbitrary()?),
         5 => Change::Bind(id(u)?, number(u)?),
+        6 => Change::Renew(id(u)?, position(u)?),
         _ => Change::SetTiming(timing(u)?),
     })
 }
@@ -299,7 +300,7 @@ fn snapshot_outcome(u: &mut Unstructured<'_>) -> Result<SnapshotOutcome> {
 }
 
 pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
-    Ok(match u.int_in_range(0..=17)? {
+    Ok(match u.int_in_range(0..=18)? {
         0 => Body::RequestVote(RequestVote {
             number: number(u)?,
             kind: vote_kind(u)?,
@@ -343,6 +344,10 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
         15 => Body::Replaced(number(u)?),
         16 => Body::LaterStart(number(u)?),
         17 => Body::BeginLogAfter(base(u)?.into()),
+        18 => Body::Renew {
+            of: number(u)?,
+            last: position(u)?,
+        },
         _ => Body::Answer(number(u)?, payload(u)?),
     })
 }
@@ -353,6 +358,7 @@ pub fn message(u: &mut Unstructured<'_>) -> Result<Message> {
         from: id(u)?,
         to: id(u)?,
         from_directory_id: number(u)?,
+        bound_in: number(u)?,
         to_directory_id: optional(u, number)?,
         boot: number(u)?,
         term: number(u)?,

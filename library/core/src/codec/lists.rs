@@ -15,12 +15,12 @@ codec_enum! {
     }
     Change as "change" {
         Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
-        SetPriority(id, priority) = 4, Bind(id, directory_id) = 5, SetTiming(timing) = 6,
+        SetPriority(id, priority) = 4, Bind(id, directory_id) = 5, SetTiming(timing) = 6, Renew(id, last) = 7,
     }
     ChangeError as "change error" {
         UnderWay = 0, Unknown(id) = 1, Known(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
         Lags(id, entries) = 5, Timing(timing) = 6, Unreadable = 7,
-        NoQuorum(absent) = 8, Witness(id) = 9, NobodyToLead = 10,
+        NoQuorum(absent) = 8, Witness(id) = 9, NobodyToLead = 10, StillAnswers(id) = 11, NewerLog(id) = 12,
     }
 }
 
@@ -113,8 +113,8 @@ impl EntryKind {
 codec_struct! {
     Leases { longest, drift }
     Config {
-        cluster, id, directory_id, boot, timing, witness, leases, bootstrap_wait, seed, message_bytes_max, in_flight_bytes_max,
-        in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max
+        cluster, id, directory_id, boot, has_joined, timing, witness, leases, bootstrap_wait, asks_for_renewal, seed, message_bytes_max,
+        in_flight_bytes_max, in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max
     }
     Now { monotonic, wall }
     Question { from, number, term, index, time, question }

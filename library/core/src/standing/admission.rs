@@ -1,4 +1,7 @@
 //! The messages that a replica accepts (rule 7), and the data directory of each peer (rule 13).
+//!
+//! A member may have got another data directory while this replica was away. This replica must still hear it: that member may be the
+//! only one that can be elected. So each message names the membership that binds its sender, and the newer one wins.
 
 use super::boot::is_later;
 use crate::message::Body;
@@ -11,10 +14,12 @@ pub(crate) struct Peer {
     directory_id: u64,
     /// The latest start that was heard of, or zero before the first message.
     boot: u64,
+    /// The newest [`Message::bound_in`] of this directory.
+    bound_in: u64,
 }
 
 codec_struct! {
-    Peer { directory_id, boot }
+    Peer { directory_id, boot, bound_in }
 }
 
 impl Common {
@@ -29,15 +34,20 @@ impl Common {
         if recipient != (config.cluster, config.id) || message.from == config.id {
             return Err(IgnoreReason::OtherRecipient);
         }
+        let known = self.peers.get(&message.from).copied();
+        let is_same = |peer: &Peer| peer.directory_id == message.from_directory_id;
+        if known.is_some_and(|peer| !is_same(&peer) && !self.is_displaced(&peer, message)) {
+            return Err(IgnoreReason::SenderDirectoryId);
+        }
+        let known = known.filter(is_same);
+        let bound_in = message.bound_in.max(known.map_or(0, |peer| peer.bound_in));
         let sender = Peer {
             directory_id: message.from_directory_id,
             boot: message.boot,
+            // A leader has all committed memberships, so nobody knows better.
+            bound_in: if self.leads() { 0 } else { bound_in },
         };
-        let known = self.peers.get(&message.from).copied();
         let before = known.unwrap_or(sender);
-        if sender.directory_id != before.directory_id {
-            return Err(IgnoreReason::SenderDirectoryId);
-        }
         if message
             .to_directory_id
             .is_some_and(|directory_id| directory_id != config.directory_id)
@@ -57,6 +67,39 @@ impl Common {
         Ok(is_restart)
     }
 
+    /// Whether the sender's directory has taken the place of this peer's. A late message of a former directory has an older version.
+    fn is_displaced(&self, peer: &Peer, message: &Message) -> bool {
+        let known_in = peer.bound_in.max(self.log.membership().version);
+        message.bound_in > known_in && !self.leads()
+    }
+
+    fn leads(&self) -> bool {
+        self.leader == Some(self.config.id)
+    }
+
+    /// Goes back to the data directories of the own membership. A candidate or a leader must count no other.
+    pub(crate) fn forget_newer_bindings(&mut self) {
+        self.peers.values_mut().for_each(|peer| peer.bound_in = 0);
+        self.update_peers(&self.log.membership().clone());
+    }
+
+    /// Returns the version of the newest membership, if that binds this replica to a directory that may be another one's successor.
+    ///
+    /// An initial member's first directory says zero. Wiped members may have begun a second group, which must displace nobody.
+    pub(crate) fn bound_in(&self) -> u64 {
+        let membership = self.log.membership();
+        let is_successor = self.config.has_joined || self.replaced_in.is_some();
+        match is_successor && self.is_bound_by(membership) {
+            true => membership.version,
+            false => 0,
+        }
+    }
+
+    pub(crate) fn is_bound_by(&self, membership: &Membership) -> bool {
+        let own = membership.member(self.config.id);
+        own.is_some_and(|it| it.directory_id == Some(self.config.directory_id))
+    }
+
     /// Updates the known peers for a membership that comes into force.
     ///
     /// Rule 13: a member's data directory is the one that it is bound to. A replica that was removed may come back with
@@ -67,11 +110,14 @@ impl Common {
             let Some(directory_id) = member.directory_id else {
                 continue;
             };
-            let known = self.peers.get(&member.id).map(|peer| peer.directory_id);
-            if member.id != self.config.id && known != Some(directory_id) {
+            let stays = |peer: &Peer| {
+                peer.directory_id == directory_id || peer.bound_in > membership.version
+            };
+            if member.id != self.config.id && !self.peers.get(&member.id).is_some_and(stays) {
                 let peer = Peer {
                     directory_id,
                     boot: 0,
+                    bound_in: 0,
                 };
                 self.peers.insert(member.id, peer);
             }

@@ -82,6 +82,7 @@ impl Common {
     pub(crate) fn handle_replaced(&mut self, version: u64) {
         if !self.is_bound_here() && self.standing.replaced_in().is_none() {
             self.standing = Standing::Wiped { version };
+            self.replaced_in = Some(version);
             self.disk.save_hard_state();
             self.report_replacement();
         }
@@ -95,17 +96,15 @@ impl Common {
 
     /// Lets this replica take part again, once a committed membership has its id for this data directory.
     pub(crate) fn update_replaced(&mut self) {
-        if self.standing.replaced_in().is_some() && self.is_bound_here() {
+        let mut committed = self.log.memberships_up_to(self.committed);
+        if self.standing.replaced_in().is_some() && committed.any(|it| self.is_bound_by(it)) {
             self.standing = Standing::Member;
-            self.disk.save_hard_state();
         }
     }
 
     /// Whether the committed membership has this replica's id for this data directory. A wiped directory has a new id, so
     /// such a membership is newer than the loss. The version is not compared: a forged one could be the highest.
     fn is_bound_here(&self) -> bool {
-        let membership = self.log.membership_at(self.committed);
-        let own = membership.member(self.config.id);
-        own.is_some_and(|it| it.directory_id == Some(self.config.directory_id))
+        self.is_bound_by(self.log.membership_at(self.committed))
     }
 }

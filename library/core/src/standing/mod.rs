@@ -4,7 +4,8 @@
 //! as if it still had them (`loss.rs`).
 //!
 //! `admission.rs` and `boot.rs` decide whose messages count. A member whose disk was wiped can't take part in any way, because
-//! the others ignore it, and it ignores what is meant for its old directory. All others follow the leader and acknowledge entries.
+//! the others ignore it, and it ignores what is meant for its old directory. It can only ask to be renewed. All others
+//! follow the leader and acknowledge entries.
 
 mod admission;
 mod boot;
@@ -12,10 +13,12 @@ mod bootstrap;
 mod divergence;
 mod loss;
 mod removal;
+mod renewal;
 
 use alloc::collections::BTreeSet;
 
 pub(crate) use admission::Peer;
+pub use renewal::RENEWAL_SILENCE;
 
 use crate::raft::Common;
 use crate::{HardState, Position, ReplicaId, codec_enum};
@@ -35,7 +38,7 @@ pub(crate) enum Standing {
     Member,
     /// The membership of this version has removed it (`removal.rs`). A later one may add it again.
     Removed { version: u64 },
-    /// The membership of this version has its id for another data directory (`bootstrap.rs`). It must be removed, and added again.
+    /// The membership of this version has its id for another data directory (`bootstrap.rs`). It waits for its renewal (`renewal.rs`).
     Wiped { version: u64 },
     /// It has committed another entry than its leader has at this position (`divergence.rs`). An operator must decide.
     Diverged { at: Position },
@@ -84,12 +87,19 @@ impl Common {
     /// replica that doesn't know of its removal campaigns, too, until a reply tells it.
     fn rights(&self) -> Rights {
         let membership = self.log.membership();
+        let own = membership.member(self.config.id);
+        // A replica that has joined under a former member's id gets that one's memberships first. It may be the only voter in one.
+        let is_of_another = self.config.has_joined
+            && own.is_some_and(|member| !member.may_be(self.config.directory_id));
         match self.standing {
-            Standing::Joining if membership.member(self.config.id).is_none() => Rights::Vote,
+            Standing::Joining if own.is_none() => Rights::Vote,
+            Standing::Joining | Standing::Member if is_of_another => Rights::Vote,
             Standing::Removed { version } if version > membership.version => Rights::Vote,
             Standing::Joining | Standing::Member | Standing::Removed { .. } => {
                 Rights::VoteAndCampaign
             }
+            // Its log has the end of the old directory's vote. It may be promoted before it hears that its own binding is committed.
+            Standing::Wiped { .. } if self.is_bound_by(membership) => Rights::VoteAndCampaign,
             // The group may know its id by another data directory, which may have voted (rule 13).
             Standing::Bootstrapping { .. } | Standing::Wiped { .. } => Rights::None,
             Standing::Diverged { .. } => Rights::None,

@@ -110,6 +110,8 @@ impl World {
             directory_id,
             boot: 1,
             seed: id,
+            has_joined: words.option("initial_members").is_none(),
+            asks_for_renewal: words.option("renews").is_some(),
             witness: words.option("witness").is_some(),
             ..any.config.clone()
         };

@@ -9,11 +9,11 @@
 //! elect 1 [by 2 3]             1 is elected; only these voters get its messages
 //!
 //! propose 1 "x" [bytes=300] [after=w] [prefix=7]     only behind the proposal "w"; with this prefix in its number
-//! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5 timing:10ms:100ms [expecting=2]
+//! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5 timing:10ms:100ms renew:2:5@1 [expecting=2]
 //! ask 1 "x"                    asks the leader; `answer 1` lets its state machine answer the first question
 //! read 1 r                     transfer 1 [to 2]           compact 1 5                 unreachable 1 2
 //! accepting 1 no               timing 1 10ms 100ms
-//! join 4 [witness=yes] [initial_members=1,2,3]
+//! join 4 [witness=yes] [initial_members=1,2,3] [renews=yes]
 //!                              starts a new replica without a log, and without members unless they are given;
 //!                              `join 4 as 107` sets its data directory
 //! lost 5 except 3              only 3 keeps the committed entries from 5 on

@@ -108,6 +108,7 @@ pub fn change(word: &str) -> Change {
         }),
         "spare" => add(Role::Learner),
         "remove" => Change::Remove(id()),
+        "renew" => Change::Renew(id(), position(parts[2])),
         "voter" => Change::SetRole(id(), Role::Voter),
         "learner" => Change::SetRole(id(), Role::Learner),
         "address" => Change::SetAddress(id(), parts[2].replace('_', " ")),
@@ -154,6 +155,7 @@ pub fn altered(mut message: Message, words: &Words<'_>) -> Message {
     message.boot = words.option("start").map_or(message.boot, start);
     set(&mut message.term, "term");
     set(&mut message.from_directory_id, "directory_id");
+    set(&mut message.bound_in, "bound_in");
     message.to_directory_id = words.number("meant_for").or(message.to_directory_id);
     message
 }

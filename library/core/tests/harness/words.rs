@@ -114,6 +114,7 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         Body::Forward(forward) => format!("Forward {}", payload(&forward.proposal.payload)),
         Body::ForwardRefused(_, reason) => format!("Forward refused: {}", refusal(reason)),
         Body::Removed(version) => format!("Removed since version {version}"),
+        Body::Renew { .. } => "Renew".into(),
         Body::LaterStart(_) => "LaterStart".into(),
         Body::ReadIndex(_) => "ReadIndex".into(),
         Body::ReadIndexReply { index, .. } => format!("ReadIndex is {index}"),

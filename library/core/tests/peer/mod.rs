@@ -21,6 +21,7 @@ pub fn message(from: u64, term: u64, body: Body) -> Message {
         from: ReplicaId(from),
         to: ReplicaId(1),
         from_directory_id: 100 + from,
+        bound_in: 0,
         to_directory_id: None,
         boot: 1,
         term,

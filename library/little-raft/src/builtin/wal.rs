@@ -236,6 +236,11 @@ impl SnapshotFiles for WalSnapshots {
         }
     }
 
+    fn positions(&self) -> Vec<Position> {
+        // A folder that can't be listed fails the next snapshot, which says so.
+        self.store.list().unwrap_or_default()
+    }
+
     fn remove_to(&self, index: u64) -> Result<(), StorageError> {
         let listed = self.store.list()?.into_iter();
         let mut old = listed.filter(|position| position.index <= index);

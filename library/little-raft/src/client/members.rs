@@ -122,6 +122,7 @@ fn is_in(change: &Change, members: &Membership) -> bool {
         Change::SetAddress(id, address) => is(*id, &|it| it.address == *address),
         Change::SetPriority(id, priority) => is(*id, &|it| it.priority == *priority),
         Change::Bind(id, directory_id) => is(*id, &|it| it.directory_id == Some(*directory_id)),
+        Change::Renew(id, _) => is(*id, &|it| it.role == Some(Role::Learner)),
         Change::SetTiming(timing) => members.timing == Some(*timing),
     }
 }

@@ -1,7 +1,7 @@
 //! The requests of a program outside of the group, and the replies. `FORMAT.md` of the network describes the bytes.
 
 use bytes::Bytes;
-use little_raft_core::{Change, codec_enum};
+use little_raft_core::{Change, Position, ReplicaId, codec_enum};
 use thiserror::Error;
 
 use crate::session::Once;
@@ -21,6 +21,16 @@ pub(crate) enum Request {
     Members,
     /// A change of the members, if they still have this version.
     Change { changes: Vec<Change>, version: u64 },
+    /// A member of this cluster only learns from now on, so that it can give up its damaged data. `last` is its newest entry.
+    Renew {
+        cluster: u64,
+        id: ReplicaId,
+        /// The group must know the member by one of these data directories.
+        directory_ids: Vec<u64>,
+        last: Position,
+    },
+    /// The replica's cluster, the version of its state machine, and whether it has a leader.
+    Version,
 }
 
 /// Why a replica has not done what was asked. The texts are for people.
@@ -46,7 +56,7 @@ pub(crate) enum Failure {
 codec_enum! {
     Request as "request" {
         Addresses = 0, Register = 1, Propose { once, command } = 2, Ask(question) = 3, Members = 4,
-        Change { changes, version } = 5,
+        Change { changes, version } = 5, Renew { cluster, id, directory_ids, last } = 6, Version = 7,
     }
     Failure as "failure" { Refused(text) = 0, NotNow(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4 }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Codec, Membership};
+use little_raft_core::{Change, Codec, Membership, ReplicaId};
 
 use super::request::{Failure, Request};
 use crate::error::{MembersError, ProposeError, ReadError};
@@ -24,6 +24,7 @@ pub(crate) fn answer<M: StateMachine>(
     let reply = match Codec::from_bytes(request) {
         Ok((time, request)) if !M::is_witness() => serve(replica, request, time)?,
         Ok((_, Request::Addresses)) => Ok(addresses(&replica()?)),
+        Ok((_, Request::Version)) => Ok(version(&replica()?)),
         Ok(_) => Err(Failure::NotNow("it is a witness; ask another one".into())),
         Err(error) => Err(Failure::Refused(format!("it can't read this: {error}"))),
     };
@@ -77,7 +78,55 @@ fn serve<M: StateMachine>(
             let changed = changed.wait().map_err(Failure::from);
             changed.map(|_| Bytes::new())
         }
+        Request::Renew { cluster, .. } if cluster != replica()?.cluster_id() => {
+            Err(Failure::NotNow("it belongs to another cluster".into()))
+        }
+        Request::Renew {
+            id,
+            directory_ids,
+            last,
+            ..
+        } => {
+            let version = match members(replica, time)?
+                .and_then(|it| check_directory(&it, id, &directory_ids))
+            {
+                Ok(version) => version,
+                Err(failure) => return Some(Err(failure)),
+            };
+            let mut change = MemberChange::new().expecting(version).within(time);
+            change.changes = vec![Change::Renew(id, last)];
+            let changed = replica()?.change_members(change.once_committed());
+            // Another leader, or this one later, may agree. A second renewal does no harm.
+            let changed = changed.wait().map(|_| Bytes::new());
+            changed.map_err(|error| Failure::NotNow(error.to_string()))
+        }
+        Request::Version => Ok(version(&replica()?)),
     })
+}
+
+/// Returns the version of these members, if they have one of these directories for `id`. Any other directory may be an old copy, or the
+/// last one of a former group.
+fn check_directory(
+    members: &Membership,
+    id: ReplicaId,
+    directory_ids: &[u64],
+) -> Result<u64, Failure> {
+    let bound_to = members.member(id).and_then(|member| member.directory_id);
+    match bound_to.is_some_and(|it| directory_ids.contains(&it)) {
+        true => Ok(members.version),
+        false => Err(Failure::Refused(format!(
+            "it has no replica {id} with this data directory"
+        ))),
+    }
+}
+
+fn version<M: StateMachine>(replica: &Replica<M>) -> Bytes {
+    let has_leader = replica.status().leader.is_some();
+    (
+        replica.cluster_id(),
+        (replica.version().to_owned(), has_leader),
+    )
+        .to_bytes()
 }
 
 fn addresses<M: StateMachine>(replica: &Replica<M>) -> Bytes {

@@ -6,6 +6,7 @@ use little_raft_core::{Change, ChangeError, Member, Membership};
 
 use crate::engine::waiting::changes::ChangeRequest;
 use crate::error::MembersError;
+use crate::identity::meaning;
 use crate::pending::Answer;
 
 /// How long the group may take to accept a replica. The replica waits a little longer for the answer.
@@ -34,11 +35,13 @@ pub fn may_be_expected(refused: &MembersError) -> bool {
 /// Checks whether a newcomer may take the place of a member with its id. Returns `None` if `members` has none, because it is
 /// not the newest membership.
 ///
-/// Rule 13: no data directory may belong to that member yet. The newcomer's directory is empty.
+/// Rule 13: no data directory may belong to that member yet, because the newcomer's directory is empty. A newcomer at the member's own
+/// address has lost its directory, and counts once the leader has renewed it.
 pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<(), String>> {
     let id = newcomer.id;
     let member = members.iter().find(|member| member.id == id)?;
-    Some(if member.directory_id.is_some() {
+    let is_elsewhere = meaning(&member.address) != meaning(&newcomer.address);
+    Some(if member.directory_id.is_some() && is_elsewhere {
         Err(format!(
             "id {id} belongs to a member with another data directory; take an id that no member has had, or remove that \
              member first"

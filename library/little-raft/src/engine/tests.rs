@@ -565,6 +565,7 @@ pub(crate) fn heartbeat() -> Message {
         from: ReplicaId(2),
         to: ReplicaId(1),
         from_directory_id: 2,
+        bound_in: 0,
         to_directory_id: None,
         boot: 1,
         term: 1,

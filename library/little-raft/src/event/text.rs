@@ -7,6 +7,7 @@ use little_raft_core::{
 };
 
 use super::Event;
+use crate::heal::Repair;
 
 impl Display for Event {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -27,6 +28,7 @@ impl Display for Event {
                  proposed until it can",
             ),
             Self::DiskFree => f.write_str("the log can grow again"),
+            Self::Healing(repair) => healing(repair, f),
             Self::Warning(text) => f.write_str(text),
             Self::Stage(stage, time) => write!(f, "{stage:?}: a batch of writes took {time:.1?}"),
             Self::Flushed(time) => write!(f, "has flushed its log in {time:.1?}"),
@@ -36,6 +38,21 @@ impl Display for Event {
             Self::Unreachable(to) => write!(f, "can't reach {to}"),
             Self::Stopped(reason) => write!(f, "the replica stops: {reason}"),
         }
+    }
+}
+
+fn healing(repair: &Repair, f: &mut Formatter<'_>) -> fmt::Result {
+    let cause = &repair.cause;
+    match repair.ended {
+        Some(ended) => {
+            let time = ended.duration_since(repair.began).unwrap_or_default();
+            write!(f, "is whole again after {time:.1?}: {cause}")?;
+        }
+        None => write!(f, "heals, and waits for the other members: {cause}")?,
+    }
+    match &repair.old_data {
+        Some(folder) if folder.exists() => write!(f, "; its old data is in {}", folder.display()),
+        _ => Ok(()),
     }
 }
 
@@ -99,7 +116,7 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
         RaftEvent::Replaced(version) => write!(
             f,
             "the group knows this replica by another data directory (members {version}): this one was wiped or replaced; it \
-             neither votes nor leads until the replica is removed from the group and added anew"
+             neither votes nor leads until the group has renewed it"
         ),
         RaftEvent::Diverged(at) => write!(
             f,
@@ -149,12 +166,12 @@ pub(crate) fn explain(reason: IgnoreReason) -> &'static str {
             "its messages are for another replica, group or cluster; compare the members' addresses"
         }
         IgnoreReason::SenderDirectoryId => {
-            "its data directory is not the one that the group knows; once wiped or replaced it can't go on: \
-             remove it from the group, move its directory aside and add it anew"
+            "its data directory is not the one that the group knows; an empty one is renewed by itself, unless healing is off; \
+             otherwise remove it from the group, move its directory aside and add it anew"
         }
         IgnoreReason::RecipientDirectoryId => {
-            "it knows this replica by another data directory; if this one was wiped or replaced, it can't go on: \
-             remove this replica from the group, move its directory aside and add it anew; if most members were wiped, \
+            "it knows this replica by another data directory; an empty one is renewed by itself, unless healing is off; \
+             otherwise remove this replica from the group, move its directory aside and add it anew; if most members were wiped, \
              that replica may have the only data: stop all, and recover the group from its directory"
         }
         IgnoreReason::FormerBoot => {

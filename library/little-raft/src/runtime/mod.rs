@@ -12,6 +12,7 @@
 //!
 //! One thread runs the algorithm (`raft_thread.rs`: open it first). It never waits for a disk, a socket or the state
 //! machine; so a slow one costs no election. Each snapshot that is saved or sent has a thread of its own for that time.
+//! Three more threads mostly sleep: they keep the record and the mark, and look for damage.
 //!
 //! Every queue has a bound (rule 12). Users and peers may put only so much into the inbox: beyond that, operations are
 //! refused and messages lost. The same bound holds for reads that wait for the state machine. Otherwise queues hold what the algorithm hands out, which has bounds of its own
@@ -23,6 +24,7 @@ mod joining;
 mod queue;
 mod raft_thread;
 mod read_snapshot;
+mod scrub;
 mod skipping;
 mod stop;
 mod workers;
@@ -37,12 +39,14 @@ use little_raft_core::{Input, Member, Message, ReplicaId};
 
 use self::queue::{Limits, Queue, Refused};
 use self::raft_thread::RaftThread;
+use self::scrub::Scrub;
 use self::stop::{End, panicked};
 use crate::clock;
 use crate::cluster::{Cluster, Deliver, Inbox};
 use crate::engine::{ApplyWork, Begun, EngineInput, FileWork, LogWork, ReadTask, Recording};
 use crate::error::{self, MembersError, ProposeError, ReadError, SnapshotError, StartError};
 use crate::event::{Event, Observer};
+use crate::heal::keeper::MarkKeeper;
 use crate::pending::Answer;
 use crate::skip::Notes;
 use crate::state_machine::StateMachine;
@@ -50,6 +54,13 @@ use crate::status::{ApplierProgress, SharedStatus};
 
 /// Keeps a part of the replica's record. An error is no reason to stop.
 pub(crate) type RecordKeeper = Box<dyn FnMut(Recording) -> io::Result<()> + Send>;
+
+/// The keepers of the small files in a replica's data directory, as far as it has them.
+pub(crate) struct Keepers {
+    pub(crate) record: Option<RecordKeeper>,
+    pub(crate) notes: Option<Notes>,
+    pub(crate) mark: Option<MarkKeeper>,
+}
 
 /// Answers a request of a program outside of the group. Blocks until then, and gives `None` if the replica is gone.
 type AnswersCallers = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
@@ -72,7 +83,14 @@ pub(crate) struct Runtime<M: StateMachine> {
     apply: Queue<ApplyWork<M>>,
     files: Queue<FileWork>,
     record: Queue<Recording>,
+    /// Tells the keeper of the mark that the members have changed.
+    mark: Queue<()>,
+    /// Asks for a look at all stored data, because a read has met damage.
+    scrub: Queue<()>,
     pub(crate) status: Arc<SharedStatus>,
+    /// The version of the state machine, as its user has named it.
+    #[cfg(feature = "net")]
+    pub(crate) version: String,
     /// The size of the pieces in which snapshots are sent.
     piece_bytes: usize,
     observer: Observer,
@@ -90,19 +108,29 @@ impl<M: StateMachine> Runtime<M> {
         mut cluster: Box<dyn Cluster>,
         observer: Observer,
         piece_bytes: usize,
-        keeper: Option<RecordKeeper>,
-        notes: Option<Notes>,
+        keepers: Keepers,
     ) -> Result<Arc<Self>, StartError> {
         let Begun {
             mut engine,
             mut applier,
             log,
             mut files,
+            reader,
             snapshots,
         } = begun;
+        let Keepers {
+            record,
+            notes,
+            mark,
+        } = keepers;
+        let scrub = mark.as_ref().map(|mark| Scrub {
+            healing: mark.healing.clone(),
+            log: reader,
+            snapshots: snapshots.clone(),
+        });
         applier.observer = Some(observer.clone());
         files.observer = Some(observer.clone());
-        if keeper.is_some() {
+        if record.is_some() {
             engine.record(clock::now());
         }
         let progress = ApplierProgress {
@@ -115,6 +143,12 @@ impl<M: StateMachine> Runtime<M> {
             apply: Queue::new(OUTSIDE),
             files: Queue::new(OUTSIDE),
             record: Queue::new(OUTSIDE),
+            mark: Queue::new(OUTSIDE),
+            scrub: Queue::new(OUTSIDE),
+            #[cfg(feature = "net")]
+            version: scrub
+                .as_ref()
+                .map_or_else(String::new, |it| it.healing.version.clone()),
             status: Arc::new(SharedStatus::new(
                 engine.raft(),
                 progress,
@@ -126,6 +160,9 @@ impl<M: StateMachine> Runtime<M> {
             workers: Mutex::default(),
             end: End::default(),
         });
+        runtime
+            .status
+            .set_repair(mark.as_ref().and_then(MarkKeeper::last_repair));
         let inbox = Inbox::new(runtime.clone());
         cluster.start(inbox).map_err(StartError::Cluster)?;
         let cluster = Arc::new(Mutex::new(cluster));
@@ -138,12 +175,9 @@ impl<M: StateMachine> Runtime<M> {
                 })
             })
             .and_then(|()| runtime.spawn("raft-files", |it| workers::keep_files(it, files)))
-            .and_then(|()| match keeper {
-                Some(it) => {
-                    runtime.spawn("raft-record", |runtime| workers::keep_record(runtime, it))
-                }
-                None => Ok(()),
-            })
+            .and_then(|()| runtime.spawn_for("raft-record", record, workers::keep_record))
+            .and_then(|()| runtime.spawn_for("raft-mark", mark, workers::keep_mark))
+            .and_then(|()| runtime.spawn_for("raft-scrub", scrub, |it, scrub| scrub.run(it)))
             .and_then(|()| spawn(raft_thread));
         match started {
             Ok(()) => Ok(runtime),

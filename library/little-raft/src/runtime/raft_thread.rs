@@ -72,7 +72,7 @@ impl<M: StateMachine> RaftThread<M> {
 
     /// Hands everything to the thread that it is for. Nothing here blocks.
     fn carry_out(&mut self, outputs: EngineOutputs<M>) -> Result<(), StopReason> {
-        self.introduce_members();
+        let has_new_members = self.introduce_members();
         let runtime = &self.runtime;
         for message in outputs.messages {
             lock(&self.cluster).send(message.to, message);
@@ -100,6 +100,10 @@ impl<M: StateMachine> RaftThread<M> {
         runtime
             .status
             .update(engine.raft(), engine.refused_by(), engine.time_ahead());
+        if has_new_members {
+            // One request that waits is enough.
+            let _ = runtime.mark.offer((), 0);
+        }
         for event in &outputs.events {
             if let Event::RoundTrip(follower, time) = event {
                 if let Some(warning) = runtime.status.has_answered(*follower, *time) {
@@ -112,13 +116,15 @@ impl<M: StateMachine> RaftThread<M> {
         outputs.stop.map_or(Ok(()), Err)
     }
 
-    /// Tells the cluster who belongs to the group, before anything is sent to a new member.
-    fn introduce_members(&mut self) {
+    /// Tells the cluster who belongs to the group, before anything is sent to a new member. Returns whether that has changed.
+    fn introduce_members(&mut self) -> bool {
         let membership = self.engine.raft().membership();
-        if self.members_version != membership.version {
+        let has_changed = self.members_version != membership.version;
+        if has_changed {
             self.members_version = membership.version;
             lock(&self.cluster).members_changed(&membership.members);
         }
+        has_changed
     }
 
     /// Answers everybody who still waits, and ends all other threads.

@@ -23,7 +23,7 @@ use crate::pending::{self, Answer, Pending};
 use crate::state_machine::StateMachine;
 
 /// How long a leader that stops waits at most for its successor: there may be none left.
-const TRANSFER_MAX: Duration = Duration::from_millis(500);
+pub(super) const TRANSFER_MAX: Duration = Duration::from_millis(500);
 
 /// The end of a replica, and those who wait for it.
 pub(super) struct End {
@@ -113,6 +113,8 @@ impl<M: StateMachine> Runtime<M> {
         self.log.close();
         self.files.close();
         self.record.close();
+        self.mark.close();
+        self.scrub.close();
         self.apply.close();
         // One may start another before it ends.
         while let Some(worker) = { lock(&self.workers).pop() } {
@@ -120,6 +122,16 @@ impl<M: StateMachine> Runtime<M> {
         }
         // Dropping the work that a failed applier left answers its users that the outcome is unknown.
         drop(self.apply.drain());
+    }
+
+    /// Starts a thread for a part that not all replicas have.
+    pub(super) fn spawn_for<T: Send + 'static>(
+        self: &Arc<Self>,
+        name: &str,
+        part: Option<T>,
+        body: fn(&Self, T) -> Result<(), StopReason>,
+    ) -> io::Result<()> {
+        part.map_or(Ok(()), |part| self.spawn(name, move |it| body(it, part)))
     }
 
     /// Starts a thread of this replica. An error or a panic of its body stops the replica.

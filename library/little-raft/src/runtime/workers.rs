@@ -15,6 +15,7 @@ use crate::engine::{
 };
 use crate::error::StopReason;
 use crate::event::Event;
+use crate::heal::keeper::MarkKeeper;
 use crate::skip::Notes;
 use crate::state_machine::StateMachine;
 use crate::storage::{self, SnapshotFiles};
@@ -65,6 +66,10 @@ pub(super) fn keep_files<M: StateMachine>(
         for work in works {
             runtime.inbox.push(files.run(work));
         }
+        if std::mem::take(&mut files.has_met_damage) {
+            // One request that waits is enough.
+            let _ = runtime.scrub.offer((), 0);
+        }
     }
     Ok(())
 }
@@ -89,6 +94,32 @@ pub(super) fn keep_record<M: StateMachine>(
         keep_all(parts);
     }
     keep_all(runtime.record.drain());
+    Ok(())
+}
+
+/// Keeps the mark of this member, and tells how its repair goes.
+pub(super) fn keep_mark<M: StateMachine>(
+    runtime: &Runtime<M>,
+    mut keeper: MarkKeeper,
+) -> Result<(), StopReason> {
+    if let Some(repair) = keeper.last_repair().filter(|it| it.ended.is_none()) {
+        runtime.observer.tell(&Event::Healing(repair));
+    }
+    let mut look = || {
+        let events = keeper.look(&runtime.status.get());
+        events.iter().for_each(|it| runtime.observer.tell(it));
+        runtime.status.set_repair(keeper.last_repair());
+    };
+    look();
+    while runtime.mark.take(Duration::MAX).is_some() {
+        look();
+    }
+    if !runtime.mark.drain().is_empty() {
+        look();
+    }
+    if runtime.status.stop_reason() == Some(StopReason::Removed) {
+        keeper.removed();
+    }
     Ok(())
 }
 

@@ -117,6 +117,7 @@ fn message(to: u64, number: u64, bytes: usize) -> Message {
         from: ReplicaId(from),
         to: ReplicaId(to),
         from_directory_id: from,
+        bound_in: 1,
         to_directory_id: Some(to),
         boot: 1,
         term: 1,

@@ -171,6 +171,7 @@ pub fn message(from: u64, to: u64, body: Body) -> Message {
         from: ReplicaId(from),
         to: ReplicaId(to),
         from_directory_id: from * 100,
+        bound_in: 0,
         to_directory_id: None,
         boot: 1,
         term: 1,

@@ -174,4 +174,7 @@ pub enum ConfigError {
         /// The way to get what it stands for.
         instead: &'static str,
     },
+    /// The volume of the data directory is missing.
+    #[error("{0}")]
+    NoVolume(String),
 }

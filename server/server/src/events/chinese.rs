@@ -2,6 +2,7 @@
 
 use little_raft::error::StopReason;
 use little_raft::event::{Campaign, Event, IgnoreReason, RaftEvent, StepDown, VoteRefusal};
+use little_raft::heal::Repair;
 use little_raft::members::{Member, Role};
 use little_raft::status::State;
 
@@ -21,11 +22,27 @@ pub fn sentence(event: &Event) -> String {
                 .to_owned()
         }
         Event::DiskFree => "的日志又可以增长了".to_owned(),
+        Event::Healing(repair) => healing(repair),
         Event::Warning(text) => format!("遇到了问题：{text}"),
         Event::Flushed(time) => format!("用了 {time:.1?} 才把日志刷盘"),
         Event::Stopped(reason) => format!("停止运行：{}", stopped(reason)),
         other => other.to_string(),
     }
+}
+
+fn healing(repair: &Repair) -> String {
+    let cause = &repair.cause;
+    let mut text = match repair.ended {
+        Some(ended) => {
+            let time = ended.duration_since(repair.began).unwrap_or_default();
+            format!("在 {time:.1?} 后恢复完整：{cause}")
+        }
+        None => format!("正在自我修复，并等待其他成员：{cause}"),
+    };
+    if let Some(folder) = repair.old_data.as_ref().filter(|it| it.exists()) {
+        text += &format!("；它的旧数据在 {}", folder.display());
+    }
+    text
 }
 
 fn member(member: &Member) -> String {
@@ -66,7 +83,7 @@ fn raft(event: &RaftEvent) -> String {
         RaftEvent::Removed => "被移出了组".to_owned(),
         RaftEvent::Replaced(version) => format!(
             "在组的记录中属于另一个数据目录（成员版本 {version}）：现在的目录被清空或替换过；它既不投票也不领导，\
-             直到先把它移出组，再重新加入"
+             直到组更新了它的记录"
         ),
         RaftEvent::Diverged(at) => format!("在 {at} 处已提交的条目与领导者的不同"),
         RaftEvent::StaleStart => "得知其他副本见过它更晚的一次启动：时钟被调回过，或者另一个副本正在使用它的数据目录的拷贝；\
@@ -112,10 +129,10 @@ fn ignored(reason: IgnoreReason) -> &'static str {
     match reason {
         IgnoreReason::OtherRecipient => "它的消息是发给另一个副本、组或集群的；请核对各成员的地址",
         IgnoreReason::SenderDirectoryId => {
-            "它的数据目录不是组所记录的那个；目录一旦被清空或替换，它就不能继续：请把它移出组，挪开它的目录，再重新加入"
+            "它的数据目录不是组所记录的那个；空目录会被自动更新，除非关闭了自我修复；否则请把它移出组，挪开它的目录，再重新加入"
         }
         IgnoreReason::RecipientDirectoryId => {
-            "它记录的是这个副本的另一个数据目录；如果现在的目录被清空或替换过，这个副本就不能继续：请把这个副本移出组，\
+            "它记录的是这个副本的另一个数据目录；空目录会被自动更新，除非关闭了自我修复；否则请把这个副本移出组，\
              挪开它的目录，再重新加入；如果多数成员的目录都被清空了，对方可能有唯一的数据：请全部停止，并从它的目录恢复组"
         }
         IgnoreReason::FormerBoot => {
@@ -141,6 +158,7 @@ fn stopped(reason: &StopReason) -> String {
             lost.at
         ),
         StopReason::Storage(error) => format!("它的存储出错：{error}"),
+        StopReason::Damaged(damage) => format!("它的数据已损坏：{damage}"),
         StopReason::Machine(error) => format!("它的状态机出错：{error}"),
         StopReason::Diverged { index } => format!(
             "在索引 {index} 处，它的状态与多数副本的不同：成员是从不同时刻的拷贝恢复的，状态机不是确定性的，它的快照有遗漏，\

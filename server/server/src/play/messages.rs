@@ -129,5 +129,6 @@ fn kind(body: &Body) -> &'static str {
         Body::Removed(_) => "Removed",
         Body::Replaced(_) => "Replaced",
         Body::LaterStart(_) => "LaterStart",
+        Body::Renew { .. } => "Renew",
     }
 }

@@ -30,9 +30,18 @@ pub(super) fn take_id(config: &mut Config) {
     else {
         return;
     };
-    // A member with a data directory is another replica.
-    let mut expected = members.iter().filter(|it| it.directory_id.is_none());
-    if let Some(member) = expected.find(|it| is_same_place(&it.address, &own.peer_address)) {
+    // A member with a data directory is another replica, unless the mark says that it has lived here.
+    let mut expected = members
+        .iter()
+        .filter(|it| it.directory_id.is_none() || Some(it.id) == config.former_id);
+    let places = [Some(&own.peer_address), config.moved_to.as_ref()];
+    let is_here = |it: &&Member| {
+        places
+            .iter()
+            .flatten()
+            .any(|place| is_same_place(&it.address, place))
+    };
+    if let Some(member) = expected.find(is_here) {
         let (id, address) = (member.id, &member.address);
         tracing::info!("this replica is the member {id}, which was added at {address}");
         (config.id, own.id) = (id, id);

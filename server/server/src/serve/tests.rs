@@ -9,6 +9,7 @@ use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
 
 use super::*;
 use crate::command::command::Kind;
+use crate::store::StoreError;
 use crate::store::tests::damage::{self, File};
 use crate::store::{Refusal, encode};
 
@@ -73,4 +74,17 @@ async fn damage_that_a_read_meets_ends_the_server() {
     let is_damage = matches!(error, ServeError::Store(StoreError::Damaged { .. }));
     assert!(is_damage, "{error}");
     drop(std::fs::remove_dir_all(data_dir));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_that_nobody_reads_is_found_by_a_slow_pass() {
+    let file = File::default();
+    let store = with_a_key(&file, &Bytes::from_static(b"key"));
+    let reader = store.reader();
+    assert_eq!(reader.scrub(Default::default(), 1 << 20).unwrap(), None);
+    file.rot();
+    let pass = scrub::run(reader.clone(), Duration::from_millis(1));
+    let ended = tokio::time::timeout(Duration::from_secs(30), pass).await;
+    ended.expect("damage ends it");
+    assert!(matches!(reader.failure(), Some(StoreError::Damaged { .. })));
 }

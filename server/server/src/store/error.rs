@@ -90,9 +90,9 @@ pub enum StoreError {
     },
     /// The content of the file is not what was written.
     #[error(
-        "the store {path} is damaged: {what}; while a majority of the others is up, remove this member from its cluster, \
-         move its data directory aside and add it anew; otherwise keep all directories, and recover the cluster or restore a \
-         backup"
+        "the store {path} is damaged: {what}; while a majority of the others is up, it heals by itself, or else remove this member \
+         from its cluster, move its data directory aside and add it anew; otherwise keep all \
+         directories, and recover the cluster or restore a backup"
     )]
     Damaged {
         /// The file.

@@ -29,6 +29,7 @@ mod range_stream;
 mod record;
 mod registry;
 mod rights;
+mod scrub;
 mod shrink;
 mod snapshot;
 mod space;

@@ -207,7 +207,7 @@ impl Server {
     }
 
     /// Starts a cluster of our servers, each with its own flags.
-    fn group(flags: &[&[&str]]) -> Vec<Self> {
+    pub fn group(flags: &[&[&str]]) -> Vec<Self> {
         let peers: Vec<String> = flags
             .iter()
             .map(|flags| url(flags, ["--peer-cert-file", "--peer-auto-tls"]))

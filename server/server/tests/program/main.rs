@@ -24,6 +24,7 @@ mod etcd_moves;
 mod flushed;
 mod gateway;
 mod generated;
+mod healing;
 #[path = "../hostile/mod.rs"]
 mod hostile;
 mod hostile_clients;

@@ -1,4 +1,4 @@
-//! A replica whose data directory was wiped: the others ignore it, and both sides log the reason and the remedy.
+//! A replica whose data directory was wiped, and that may not heal: the others ignore it, and both sides log the reason and the remedy.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ fn told(server: &Server, advice: &str) -> usize {
 
 #[test]
 fn p51_a_wiped_replica_learns_why_nobody_listens_and_the_advice_helps() {
-    let mut three = Server::three();
+    let mut three = Server::three_with(&["--heal=false"]);
     let urls: Vec<String> = three.iter().map(|it| it.client_url.clone()).collect();
     let (all, others) = (urls.join(","), urls[..2].join(","));
     soon(&all, &["put", "key", "x"]);

@@ -8,14 +8,16 @@ use crate::repository::{files, read};
 /// The types whose messages can end the server.
 const ENDINGS: &[(&str, &[&str])] = &[
     ("server/server/src/config/error.rs", &["ConfigError"]),
-    ("server/server/src/serve.rs", &["ServeError"]),
+    ("server/server/src/serve/error.rs", &["ServeError"]),
     ("server/server/src/api/tokens/jwt.rs", &["JwtError"]),
     ("server/server/src/data_dir.rs", &["DirError"]),
     ("server/server/src/store/error.rs", &["StoreError"]),
     (
         "library/little-raft/src/error.rs",
-        &["StartError", "StorageError", "StopReason"],
+        &["StorageError", "StopReason"],
     ),
+    ("library/little-raft/src/error/start.rs", &["StartError"]),
+    ("library/little-raft/src/heal/error.rs", &["HealError"]),
     (
         "library/wal/src/error.rs",
         &["Damage", "OpenError", "AppendError"],

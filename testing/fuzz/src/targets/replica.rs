@@ -39,6 +39,7 @@ fn input(u: &mut Unstructured<'_>, replica: &Replica) -> Result<Input> {
                 from: ReplicaId(from),
                 to: ReplicaId(1),
                 from_directory_id: DIRECTORY_IDS + from,
+                bound_in: 0,
                 to_directory_id: optional(u, |_| Ok(DIRECTORY_IDS + 1))?,
                 boot: u.int_in_range(1..=2)?,
                 term: match u.ratio(1, 20)? {

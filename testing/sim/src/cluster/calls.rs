@@ -1,13 +1,14 @@
-//! The promises of rule 9 to a caller, besides the right answer. The outcome of its command is unknown for three causes only, and the
-//! commands that one replica was given keep their order.
+//! The promises of rule 9 to a caller, besides the right answer. The outcome of its command is unknown for three causes only, each
+//! refusal is true, and the commands that one replica was given keep their order.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
 use little_raft::StateMachine;
-use little_raft::error::UnknownCause;
+use little_raft::error::{ProposeError, UnknownCause};
 
+use super::fault::Fault;
 use super::ledger::{Ledger, Life};
 use super::world::World;
 
@@ -23,12 +24,19 @@ pub(super) struct Call {
     installs: u64,
     /// The replica's term.
     pub(super) term: u64,
+    /// The only term in which the command may be applied.
+    only_in: Option<u64>,
 }
 
 impl Call {
     /// The same call with another time limit.
     pub(super) fn lasting(self, within: Duration) -> Self {
         Self { within, ..self }
+    }
+
+    /// The same call, perhaps for one term only.
+    pub(super) fn only_in(self, only_in: Option<u64>) -> Self {
+        Self { only_in, ..self }
     }
 }
 
@@ -46,27 +54,41 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             within: seat.setup.engine.timeout,
             installs: running.installs(),
             term: running.raft().term(),
+            only_in: None,
         })
     }
 
-    /// Checks that the cause is true which each unknown outcome names.
-    pub(super) fn look_at_unknown_outcomes(&mut self) {
-        for (then, cause) in std::mem::take(&mut self.clients.unknown) {
+    /// Checks that the cause is true which each error names.
+    pub(super) fn look_at_errors(&mut self) {
+        for (then, error) in std::mem::take(&mut self.clients.errors) {
             // The end of the replica explains all.
             let Some(now) = self.call(then.life.id).filter(|now| now.life == then.life) else {
                 continue;
             };
-            let is_true = match cause {
-                UnknownCause::TimeLimit => Duration::from_nanos(now.at - then.at) >= then.within,
-                UnknownCause::Snapshot => now.installs > then.installs,
-                UnknownCause::Stopped => false,
+            let is_late = Duration::from_nanos(now.at - then.at) >= then.within;
+            let is_true = match error {
+                ProposeError::Unknown(UnknownCause::TimeLimit) => is_late,
+                ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > then.installs,
+                // A witness takes no commands.
+                ProposeError::NoLeader if self.seats[&then.life.id].setup.is_witness => true,
+                ProposeError::NoLeader | ProposeError::Refused(_) => is_late,
+                ProposeError::OtherTerm { wanted, current } => {
+                    then.only_in == Some(wanted) && current != wanted
+                }
+                ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
+                ProposeError::Busy(_) => self.environment.has_little_room(),
+                // No command is too large here, or skipped.
+                _ => false,
             };
             if !is_true {
-                let text = format!(
-                    "{} doesn't know an outcome, because {cause}; that isn't so",
-                    then.life
+                let invariant = match error {
+                    ProposeError::Unknown(_) => "causes of unknown outcomes",
+                    _ => "causes of refusals",
+                };
+                self.violate(
+                    invariant,
+                    format!("{} says \"{error}\"; that isn't so", then.life),
                 );
-                self.violate("causes of unknown outcomes", text);
             }
         }
     }

@@ -69,8 +69,8 @@ pub(super) struct Clients<M: StateMachine> {
     never: Vec<u64>,
     /// The commands without a session, by tag.
     calls: BTreeMap<u64, Call>,
-    /// The calls with an unknown outcome whose cause is not checked yet.
-    pub(super) unknown: Vec<(Call, UnknownCause)>,
+    /// The calls that have ended with an error whose cause is not checked yet.
+    pub(super) errors: Vec<(Call, ProposeError)>,
     session: Option<Session>,
     /// The number of sessions that the group keeps.
     pub(super) sessions_max: usize,
@@ -104,7 +104,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
             committed: 0,
             never: Vec::new(),
             calls: BTreeMap::new(),
-            unknown: Vec::new(),
+            errors: Vec::new(),
             session: None,
             sessions_max,
             again: Vec::new(),
@@ -196,7 +196,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         let (tag, (answer, pending)) = (self.tag(), Answer::new());
         let mut proposal = Submission::command(tagged(tag, &workload(random)), answer);
         (proposal.term, proposal.within) = (term, Some(call.within));
-        self.calls.insert(tag, call);
+        self.calls.insert(tag, call.only_in(term));
         let operation = Operation::Command { tag, term, pending };
         (EngineInput::Propose(proposal), operation)
     }
@@ -388,12 +388,12 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         if let ProposeError::OtherTerm { .. } = error {
             self.reached.push("a condition of a command failed");
         }
+        self.errors.push((self.calls[&tags[0]], error.clone()));
         let ProposeError::Unknown(cause) = error else {
             self.counts.not_applied += 1;
             return self.never.extend(tags);
         };
         self.counts.unknown += 1;
-        self.unknown.push((self.calls[&tags[0]], cause));
         if cause == UnknownCause::Snapshot {
             self.counts.overtaken += 1;
             self.reached.push("a snapshot hid the outcome of a command");

@@ -71,6 +71,11 @@ impl Environment {
         }
     }
 
+    /// Whether a leader takes so few uncommitted bytes that the clients can fill them.
+    pub(super) fn has_little_room(&self) -> bool {
+        self.uncommitted_bytes_max < 1 << 20
+    }
+
     pub(super) fn limit(&self, config: Config) -> Config {
         Config {
             message_bytes_max: self.message_bytes_max,

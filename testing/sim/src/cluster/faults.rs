@@ -312,7 +312,9 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             return None;
         }
         let id = ReplicaId(self.random.pick(members));
-        Some(match self.random.below(4) {
+        Some(match self.random.below(5) {
+            // A damaged copy of the member asks.
+            4 => Change::Renew(id, Position::default()),
             0 => Change::SetRole(id, Role::Learner),
             1 => Change::SetRole(id, Role::Voter),
             _ => Change::SetPriority(id, self.random.below(3) as u32),

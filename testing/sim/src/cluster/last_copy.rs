@@ -160,7 +160,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         seat.durable.forget();
     }
 
-    fn in_any_order(&mut self, mut ids: Vec<u64>) -> Vec<u64> {
+    pub(super) fn in_any_order(&mut self, mut ids: Vec<u64>) -> Vec<u64> {
         ids.sort_by_cached_key(|_| self.random.next());
         ids
     }
@@ -191,7 +191,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Waits until one of these replicas has applied another command. Returns whether one has.
-    fn commit_by(&mut self, ids: &[u64]) -> Result<bool, Violation> {
+    pub(super) fn commit_by(&mut self, ids: &[u64]) -> Result<bool, Violation> {
         let (before, until) = (self.clients.counts.applied, self.now + PATIENCE);
         while self.clients.counts.applied == before && self.now < until {
             ids.iter().for_each(|id| self.ask_for_command(*id));

@@ -1,5 +1,5 @@
-//! The loss of one replica's data: its disk is wiped (rule 13), or a file is damaged (rule 3). The operator replaces
-//! the replica by a new one. Until then no other replica loses data, and no other member is removed.
+//! The loss of one replica's data: its disk is wiped (rule 13), or a file is damaged (rule 3). The replica heals (`healing.rs`),
+//! or the operator replaces it by a new one, perhaps under the same id. Until then no other replica loses data, and no other member is removed.
 
 use std::ffi::OsStr;
 use std::fmt::Debug;
@@ -11,13 +11,14 @@ use little_raft_core::{Change, Member, Raft};
 
 use super::damage::Damage;
 use super::disk::SimDisk;
+use super::fault::Fault;
 use super::world::{Due, World, address};
 use crate::clock::{MILLI, SECOND};
 
 /// A group with fewer voters can't lose one.
 const VOTERS_MIN: usize = 3;
 /// The directory of the log and the snapshots.
-const LOG_DIR: &str = "replica";
+pub(super) const LOG_DIR: &str = "replica";
 /// A membership change that ended longer ago than this can't have messages on their way.
 const QUIET_NANOS: u64 = 2 * SECOND;
 
@@ -26,6 +27,10 @@ const QUIET_NANOS: u64 = 2 * SECOND;
 pub(super) enum DataLoss {
     /// This file of this replica is damaged. The replica may not have noticed.
     Rotten(u64, PathBuf),
+    /// This replica has found its damage, and asks to give up its data. The flag says whether its state machine's files are whole.
+    Damaged(u64, bool),
+    /// This replica has begun anew, and is no voter again yet.
+    Healing(u64),
     /// This replica is to be removed.
     Lost(u64),
     /// This replica replaces the lost one.
@@ -69,24 +74,35 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
 
     /// Replaces the disk by an empty one, and starts the replica again.
     pub(super) fn wipe(&mut self, id: u64) {
-        if !self.can_be_spared(id) {
+        if self.may_lose_again(id) {
+            self.reach("a disk was wiped during its repair");
+        } else if !self.can_be_spared(id) {
             return;
         }
         self.reach("a disk was wiped");
         self.end(id);
-        let directory_id = self.random.next() | 1;
+        if self.seats[&id].setup.heals {
+            return self.begin_healing(id, SimDisk::default());
+        }
+        self.give_new_directory(id, SimDisk::default());
         let seat = self.seats.get_mut(&id).expect("it is seated");
-        seat.disk = SimDisk::default();
-        seat.durable.forget();
-        seat.setup.bootstrap.directory_id = directory_id;
         if seat.setup.bootstrap.initial_members.len() == 1 {
             // The only initial member of a group would bootstrap it again. So it is started as a new member.
             seat.setup.bootstrap.initial_members.clear();
         }
-        self.checks.lose(id);
         self.data_loss = Some(DataLoss::Lost(id));
         self.down(id);
         self.at(SECOND, Due::Operate);
+    }
+
+    /// Gives a replica that doesn't run a disk on which its next start makes a new data directory.
+    pub(super) fn give_new_directory(&mut self, id: u64, disk: SimDisk) {
+        let directory_id = self.random.next() | 1;
+        self.replace_disk(id, disk);
+        self.checks.lose(id);
+        let seat = self.seats.get_mut(&id).expect("it is seated");
+        seat.setup.bootstrap.directory_id = directory_id;
+        seat.is_gone = false;
     }
 
     /// Damages data that was stored long ago. Damage to the newest write can't be told from an unfinished write.
@@ -129,6 +145,8 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn give_up(&mut self, id: u64, error: &str) {
         let rotten = self.data_loss.take();
         self.data_loss = Some(DataLoss::Lost(id));
+        let has_state =
+            matches!(&rotten, Some(DataLoss::Rotten(_, path)) if path.starts_with(LOG_DIR));
         if let Some(DataLoss::Rotten(_, path)) = rotten
             && !error.contains(&*self.known_as(id, &path).to_string_lossy())
         {
@@ -140,7 +158,10 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         let seat = self.seats.get_mut(&id).expect("it is seated");
         seat.running = None;
         seat.is_gone = true;
-        self.at(MILLI, Due::Operate);
+        match seat.setup.heals {
+            true => self.found_damage(id, has_state),
+            false => self.at(MILLI, Due::Operate),
+        }
     }
 
     /// Returns the path that the error must contain. A lost snapshot is only missed in its directory. A received
@@ -159,7 +180,8 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let is_busy = !self.changes.is_empty() || members.is_empty();
         match self.data_loss {
-            None | Some(DataLoss::Rotten(..)) => return,
+            None | Some(DataLoss::Rotten(..) | DataLoss::Healing(_)) => return,
+            Some(DataLoss::Damaged(id, _)) => self.ask_for_renewal(id),
             _ if is_busy => {}
             Some(DataLoss::Lost(id)) if members.contains(&id) => {
                 self.change(id, vec![Change::Remove(ReplicaId(id))]);
@@ -168,7 +190,11 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
                 let seat = self.seats.get_mut(&id).expect("it is seated");
                 (seat.running, seat.is_gone) = (None, true);
                 let is_witness = seat.setup.is_witness;
-                let new = self.newcomer(is_witness);
+                // The operator adds a replica at the first address of its id, and that may be another one's by now.
+                let new = match self.random.chance(500) && !self.faults.allows(Fault::Move) {
+                    true => self.return_under_old_id(id),
+                    false => self.newcomer(is_witness),
+                };
                 self.data_loss = Some(DataLoss::Replaced(new));
             }
             Some(DataLoss::Replaced(new)) if members.contains(&new) => {
@@ -182,6 +208,22 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         self.at(after, Due::Operate);
     }
 
+    /// Starts a new replica under the id of one that was removed, as a server does whose id comes from its address.
+    fn return_under_old_id(&mut self, id: u64) -> u64 {
+        self.reach("a replica returned under its old id");
+        self.give_new_directory(id, SimDisk::default());
+        let bootstrap = &mut self
+            .seats
+            .get_mut(&id)
+            .expect("it is seated")
+            .setup
+            .bootstrap;
+        bootstrap.initial_members.clear();
+        self.checks.renewed(id, bootstrap.directory_id);
+        self.start(id);
+        id
+    }
+
     /// Returns the change that adds this replica as a voter.
     pub(super) fn joining(&self, id: u64) -> Change {
         Change::Add(Member {
@@ -190,17 +232,21 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         })
     }
 
-    /// Asks any member but `about` for this change. A replica that is no member knows no leader.
+    /// Asks any member but `about` for this change.
     fn change(&mut self, about: u64, changes: Vec<Change>) {
+        if let Some(by) = self.other_member(about) {
+            self.propose_change(by, changes, None);
+        }
+    }
+
+    /// Draws a running member other than this one. A replica that is no member knows no leader.
+    pub(super) fn other_member(&mut self, id: u64) -> Option<u64> {
         let members = self.members();
         let others = self
             .running()
-            .filter(|id| *id != about && members.contains(id));
+            .filter(|it| *it != id && members.contains(it));
         let others: Vec<u64> = others.collect();
-        if !others.is_empty() {
-            let by = self.random.pick(&others);
-            self.propose_change(by, changes, None);
-        }
+        (!others.is_empty()).then(|| self.random.pick(&others))
     }
 }
 

@@ -16,6 +16,7 @@ use little_raft::engine::{
     Recording, Source, StoredPiece, save,
 };
 use little_raft::error::StopReason;
+use little_raft::event::{Campaign, Event, RaftEvent};
 use little_raft::record::player::Player;
 use little_raft::status::State;
 use little_raft::storage::{Base, Bootstrap, SnapshotFiles, Write};
@@ -46,6 +47,10 @@ pub(super) enum Part {
 pub(super) struct Setup {
     pub(super) bootstrap: Bootstrap,
     pub(super) is_witness: bool,
+    /// Whether it heals by itself. If not, an operator replaces it.
+    pub(super) heals: bool,
+    /// Whether a mark tells that a member has lived in its directory before.
+    pub(super) is_marked: bool,
     /// Whether its record is kept.
     pub(super) is_recorded: bool,
     pub(super) engine: EngineConfig,
@@ -141,6 +146,8 @@ pub(super) struct Came {
     pub(super) begins_snapshot: bool,
     /// The follower for which a leader begins to read entries that are not committed.
     pub(super) reads_uncommitted: Option<ReplicaId>,
+    /// The leader that it has left to campaign, though it had heard that one within an election timeout.
+    pub(super) deserted: Option<ReplicaId>,
     /// A situation to count.
     pub(super) noted: Option<&'static str>,
 }
@@ -151,7 +158,7 @@ impl<M: StateMachine> Replica<M> {
         disk: &SimDisk,
         durable: &Durable,
         setup: &Setup,
-        machine: M,
+        mut machine: M,
         config: impl FnOnce(Config) -> Config,
         now: Now,
     ) -> Result<Self, String> {
@@ -164,16 +171,17 @@ impl<M: StateMachine> Replica<M> {
             storage: storage.without_threads(),
             durable: durable.clone(),
         };
-        let opening = Opening::open(Box::new(storage), &setup.bootstrap, machine, now)
+        let opening = Opening::open(Box::new(storage), &setup.bootstrap, &mut machine, now)
             .map_err(|error| error.to_string())?;
         let config = config(Config::new(opening.identity()));
-        let begun = opening.begin(config, setup.engine, setup.applier, now);
+        let begun = opening.begin(machine, config, setup.engine, setup.applier, now);
         let Begun {
             mut engine,
             log,
             files,
             applier,
             snapshots,
+            ..
         } = begun.map_err(|error| error.to_string())?;
         // To play it costs as much as the algorithm does, so not all have one.
         if setup.is_recorded || setup.bootstrap.replica.0.is_multiple_of(3) {
@@ -289,6 +297,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// Runs the engine as the library does: first all inputs, then what is due, then the outputs.
     fn run_core(&mut self, now: Now) -> Came {
+        let election_before = self.engine.raft().config().timing.election;
         for event in mem::take(&mut self.inbox) {
             self.engine.step(now, event);
         }
@@ -311,6 +320,21 @@ impl<M: StateMachine> Replica<M> {
             record: outputs.record,
             ..Came::default()
         };
+        let election = self
+            .engine
+            .raft()
+            .config()
+            .timing
+            .election
+            .min(election_before);
+        came.deserted = outputs.events.iter().find_map(|event| match event {
+            Event::Raft(RaftEvent::Campaigns(Campaign::Silence(leader, time)))
+                if *time < election =>
+            {
+                *leader
+            }
+            _ => None,
+        });
         came.reads_uncommitted = self.begin_reads(&outputs.files);
         self.writes.extend(outputs.write);
         let installs = outputs
@@ -408,7 +432,13 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn run_log(&mut self, random: &mut Random) -> Result<Came, String> {
-        let writes = mem::take(&mut self.writes);
+        // The flush has taken its time. The last writes may have come meanwhile, and wait for the next one.
+        let waiting = self.writes.len() as u64;
+        let later = self
+            .writes
+            .split_off(random.between(waiting.min(1), waiting) as usize);
+        let noted = (!later.is_empty()).then_some("a write began during a flush");
+        let writes = mem::replace(&mut self.writes, later);
         let outcome = self.log.run(writes).map_err(|error| error.to_string())?;
         self.is_full = outcome.retry;
         outcome.tell(|input| self.give(EngineInput::Raft(input)));
@@ -417,6 +447,7 @@ impl<M: StateMachine> Replica<M> {
         }
         Ok(Came {
             messages: Vec::from_iter(outcome.acknowledgement.map(|reply| *reply)),
+            noted,
             ..Came::default()
         })
     }

@@ -83,7 +83,10 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     ) -> Result<Either<M>, String> {
         let setup = &mut self.seats[&id].setup.clone();
         setup.engine.random = (seed >> 32) as u32;
+        let (heals, is_marked) = (setup.heals, setup.is_marked);
         let config = |config: Config| Config {
+            asks_for_renewal: heals,
+            bootstrap_wait: config.bootstrap_wait * if is_marked { 1_000_000 } else { 1 },
             timing: self.timing,
             leases: self.leases,
             seed,

@@ -24,6 +24,7 @@ use super::duties::Finder;
 use super::either::Either;
 use super::environment::{Environment, draw_timing};
 use super::fault::{Fault, Faults};
+use super::healing::Renewal;
 use super::ledger::SharedLedger;
 use super::lost_data::DataLoss;
 use super::network::{Joining, Network};
@@ -139,6 +140,8 @@ pub(super) struct World<'a, M: StateMachine<Response: Debug>> {
     /// The newest version of a joint membership for which a partition was planned.
     pub(super) endangered_change: u64,
     pub(super) data_loss: Option<DataLoss>,
+    /// The request of a damaged replica to give up its data.
+    pub(super) renewal: Option<Renewal>,
     pub(super) twin: Option<Twin<M>>,
     /// The replicas that got a forged message about their removal.
     pub(super) deceived: BTreeSet<u64>,
@@ -219,6 +222,7 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
             last_change: 0,
             endangered_change: 0,
             data_loss: None,
+            renewal: None,
             twin: None,
             deceived: BTreeSet::new(),
             leaders: BTreeMap::new(),
@@ -275,6 +279,8 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         self.keep_the_leader()?;
         self.settle()?;
         self.lose_the_leader()?;
+        self.settle()?;
+        self.renew_while_one_is_away()?;
         self.settle()?;
         self.hang_a_disk()?;
         self.start_rotten_again();
@@ -361,9 +367,10 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         for what in reached.into_iter().chain(self.checks.reached()) {
             self.reach(what);
         }
-        self.look_at_unknown_outcomes();
+        self.look_at_errors();
         self.look_at_changes();
         self.look_at_joins();
+        self.look_at_renewal();
         self.look_at_handovers();
         self.check()
     }
@@ -408,6 +415,8 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         let setup = Setup {
             bootstrap,
             is_witness,
+            heals: !directory_id.is_multiple_of(3),
+            is_marked: false,
             is_recorded: self.is_recorded,
             engine: EngineConfig {
                 timeout: Duration::from_secs(2),
@@ -568,6 +577,10 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
                 bytes: part.bytes,
                 ahead: self.now.wrapping_sub(now.monotonic) as i64,
             });
+        }
+        if let Some(leader) = came.deserted {
+            let text = format!("{id} campaigns, and has just heard its leader {leader}");
+            return self.violate("a live leader is not left", text);
         }
         if let Some(reason) = came.stop {
             return self.ended(id, &reason);

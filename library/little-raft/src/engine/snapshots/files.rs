@@ -41,6 +41,8 @@ pub struct Files {
     receiving: Option<Receiving>,
     /// Hears what fails.
     pub(crate) observer: Option<Observer>,
+    /// Set when a read of the log meets damage.
+    pub(crate) has_met_damage: bool,
 }
 
 struct Receiving {
@@ -58,6 +60,7 @@ impl Files {
             snapshots,
             receiving: None,
             observer: None,
+            has_met_damage: false,
         }
     }
 
@@ -69,10 +72,11 @@ impl Files {
         }
     }
 
-    fn fetch(&self, fetch: &Fetch) -> Input {
+    fn fetch(&mut self, fetch: &Fetch) -> Input {
         let read = self
             .reader
             .entries(fetch.first, fetch.last, fetch.bytes_max);
+        self.has_met_damage |= matches!(read, Err(StorageError::Damaged(_)));
         let entries = read.unwrap_or_else(|error| {
             let Fetch {
                 to, first, last, ..

@@ -50,12 +50,16 @@ pub fn recover<M: StateMachine>(
         false => own,
     };
     if at.position.index < restored.base.position.index {
-        let (begins, ends) = (restored.base.position, at.position);
+        let stored = opened.snapshots.last().map(|snapshot| snapshot.position);
+        let (begins, ends) = (
+            restored.base.position,
+            at.position.max(stored.unwrap_or_default()),
+        );
         let damage = damage_of(files, begins);
         return Err(StartError::Damaged(format!(
             "the log begins after {begins}, but the newest state is from {ends}: a snapshot is missing or damaged \
-             ({damage}); while a majority of the others is up, remove this replica from its group, move its data aside and add \
-             it anew; otherwise keep all directories, and recover the group or restore a backup"
+             ({damage}); while a majority of the others is up, it heals by itself, or else remove this replica from its group, move \
+             its data aside and add it anew; otherwise keep all directories, and recover the group or restore a backup"
         )));
     }
     let reset = (restored.term_at(at.position.index) != Some(at.position.term))
@@ -86,11 +90,9 @@ fn own_base<M: StateMachine>(machine: &M, log: &Base) -> Result<(Base, Sessions)
     };
     match machine.durable() {
         Some((position, library)) if position.index > 0 => {
-            let (base, sessions) = library.read().map_err(|error| {
-                StartError::Damaged(format!(
-                    "the state machine kept no valid library state: {error}"
-                ))
-            })?;
+            let (base, sessions) = library
+                .read()
+                .map_err(|error| StartError::DamagedState(error.to_string()))?;
             Ok((Base { position, ..base }, sessions))
         }
         _ => Ok((begin, Sessions::default())),
@@ -105,7 +107,9 @@ fn snapshot_needed<M: StateMachine>(machine: &M, own: &Base, opened: &Opened) ->
     let log = &opened.restored;
     let own_is_in_log = own.position.index >= log.base.position.index;
     let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
-    ahead && (machine.durable().is_none() || !own_is_in_log || !log_reaches)
+    // One that the log doesn't go on from is of no use. The machine must stay as it is, for a start after a repair.
+    let is_followed = newest.position.index >= log.base.position.index;
+    ahead && is_followed && (machine.durable().is_none() || !own_is_in_log || !log_reaches)
 }
 
 /// Restores the newest snapshot; the storage has passed over damaged ones.

@@ -14,15 +14,14 @@ use crate::engine::starting::opened;
 use crate::engine::starting::recovery::{Recovery, newest_membership, recover};
 use crate::error::{GroupLostEntries, StartError};
 use crate::state_machine::StateMachine;
-use crate::storage::{Bootstrap, Opened, SnapshotFiles, Storage};
+use crate::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Storage};
 
 /// A replica whose storage is open, and whose machine is at what is remembered.
-pub struct Opening<M> {
+pub struct Opening {
     storage: Box<dyn Storage>,
     snapshots: Arc<dyn SnapshotFiles>,
     opened: Opened,
     recovery: Recovery,
-    machine: M,
 }
 
 /// A replica's parts.
@@ -35,19 +34,21 @@ pub struct Begun<M: StateMachine> {
     pub files: Files,
     /// Applies committed entries.
     pub applier: Applier<M>,
+    /// Reads the log.
+    pub reader: Arc<dyn LogReader>,
     /// Keeps the snapshots.
     pub snapshots: Arc<dyn SnapshotFiles>,
 }
 
-impl<M: StateMachine> Opening<M> {
+impl Opening {
     /// Opens the storage and brings `machine` to the state that is remembered. `now` gives the start its number.
     ///
     /// # Errors
     /// When storage, snapshots or machine fail, or contradict each other or `bootstrap`. Each error says what to do.
-    pub fn open(
+    pub fn open<M: StateMachine>(
         mut storage: Box<dyn Storage>,
         bootstrap: &Bootstrap,
-        mut machine: M,
+        machine: &mut M,
         now: Now,
     ) -> Result<Self, StartError> {
         let mut opened = storage.open(bootstrap)?;
@@ -59,7 +60,7 @@ impl<M: StateMachine> Opening<M> {
             return Err(GroupLostEntries { at }.into());
         }
         let snapshots = storage.snapshots();
-        let mut recovery = recover(&mut machine, &opened, &*snapshots)?;
+        let mut recovery = recover(machine, &opened, &*snapshots)?;
         if let Some(reset) = recovery.reset.take() {
             storage.append(&[reset])?;
         }
@@ -68,7 +69,6 @@ impl<M: StateMachine> Opening<M> {
             snapshots,
             opened,
             recovery,
-            machine,
         })
     }
 
@@ -77,12 +77,13 @@ impl<M: StateMachine> Opening<M> {
         &self.opened.identity
     }
 
-    /// Begins with these settings.
+    /// Begins with the machine that [`open`](Self::open) was given, and with these settings.
     ///
     /// # Errors
     /// When the algorithm refuses them.
-    pub fn begin(
+    pub fn begin<M: StateMachine>(
         self,
+        machine: M,
         config: Config,
         engine: EngineConfig,
         applier: ApplierConfig,
@@ -98,15 +99,16 @@ impl<M: StateMachine> Opening<M> {
         let saved = self.opened.snapshots.iter().map(|base| base.position.index);
         let mut engine = Engine::new(config, engine, restored, at.position.index, saved, now)
             .map_err(StartError::Config)?;
-        if self.machine.digest().is_some() {
+        if machine.digest().is_some() {
             engine.compare_digests();
         }
         let (reader, snapshots) = (self.storage.reader(), self.snapshots);
-        let state = Replicated::new(self.machine, at, sessions, applier.sessions_max);
+        let state = Replicated::new(machine, at, sessions, applier.sessions_max);
         Ok(Begun {
             engine,
             files: Files::new(reader.clone(), snapshots.clone()),
-            applier: Applier::new(state, applier, reader, snapshots.clone(), newest),
+            applier: Applier::new(state, applier, reader.clone(), snapshots.clone(), newest),
+            reader,
             snapshots,
             log: LogWriter::new(self.storage),
         })

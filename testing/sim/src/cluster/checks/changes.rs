@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use little_raft::Position;
-use little_raft::members::Membership;
+use little_raft::members::{Member, Membership};
 use little_raft::storage::{Base, Write};
 
 use super::Step;
 use super::committed::Committed;
 use super::image::Image;
+use super::quorum::is_voter;
 use crate::report::{Violation, ensure};
 
 #[derive(Debug, Default)]
@@ -94,6 +95,9 @@ impl Changes {
                 continue;
             };
             check_addresses(position, &membership)?;
+            if let Some((_, before)) = self.committed.range(..position.index).next_back() {
+                check_directories(position, before, &membership)?;
+            }
             if self.seen.insert(position, membership).is_some() {
                 continue;
             }
@@ -117,6 +121,27 @@ impl Changes {
             format!("{id} begins after {index} with {theirs:?}, but {known:?} was in force")
         })
     }
+}
+
+/// Checks that only a learner gets another data directory (rule 13).
+fn check_directories(
+    position: Position,
+    before: &Membership,
+    now: &Membership,
+) -> Result<(), Violation> {
+    let has_another = |old: &&Member| {
+        let new = now.member(old.id).and_then(|it| it.directory_id);
+        old.directory_id.is_some() && new.is_some() && new != old.directory_id
+    };
+    let mut renewed = before.members.iter().filter(has_another);
+    let voter = renewed.find(|it| is_voter(before, it.id) || is_voter(now, it.id));
+    // A replica may write several memberships before it is known that the first of them is committed.
+    let is_next = now.version == before.version + 1;
+    ensure(
+        voter.is_none() || !is_next,
+        "only learners are renewed",
+        || format!("{position} gives a voter another data directory: {voter:?}"),
+    )
 }
 
 fn check_addresses(position: Position, membership: &Membership) -> Result<(), Violation> {

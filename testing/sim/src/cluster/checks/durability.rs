@@ -37,9 +37,18 @@ fn is_electable(replicas: &Replicas, id: ReplicaId) -> bool {
     let log = replicas[&id].durable.look();
     let (members, last) = (log.membership().clone(), log.last());
     drop(log);
-    let grants = |voter| {
-        let voter: Option<&Known> = replicas.get(&voter);
+    // A membership means the data directories that it names.
+    let is_meant = |id| {
+        let bound_to = members.member(id).and_then(|it| it.directory_id);
+        bound_to.is_none_or(|it| {
+            replicas
+                .get(&id)
+                .is_some_and(|known| known.directory_id == it)
+        })
+    };
+    let grants = |id| {
+        let voter: Option<&Known> = replicas.get(&id).filter(|_| is_meant(id));
         voter.is_some_and(|it| !it.is_lost && last >= it.durable.look().last())
     };
-    is_voter(&members, id) && has_quorum(&members, grants)
+    is_voter(&members, id) && is_meant(id) && has_quorum(&members, grants)
 }

@@ -24,7 +24,7 @@ impl Checks {
     }
 
     /// Returns the memberships that may be in force: the committed one, and newer ones in any log.
-    fn memberships(&self) -> Vec<Membership> {
+    pub(in crate::cluster) fn memberships(&self) -> Vec<Membership> {
         let committed = self.changes.newest();
         let logs = self.replicas.values().flat_map(|it| {
             let durable = it.durable.look().membership().clone();

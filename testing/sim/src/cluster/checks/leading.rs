@@ -48,6 +48,13 @@ impl Leading {
         self.starts.retain(|(by, _), _| *by != id);
     }
 
+    /// Notes that a replica has another data directory. Its starts have numbers of their own.
+    pub(super) fn renewed(&mut self, id: ReplicaId) {
+        self.starts.retain(|(_, of), _| *of != id);
+        let peers = self.reigns.values_mut().flat_map(|it| &mut it.peers);
+        peers.filter(|it| it.id == id).for_each(|it| it.matched = 0);
+    }
+
     /// Notes a message that arrives. A replica remembers the starts only of those that it knows as members.
     pub(super) fn heard(&mut self, now: u64, message: &Message, is_known: bool) {
         let pair = (message.to, message.from);

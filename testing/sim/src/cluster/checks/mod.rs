@@ -36,7 +36,7 @@ use crate::report::Violation;
 struct Known {
     /// The number of the start.
     boot: u64,
-    /// The identity of its first data directory. A replica with another one has lost that.
+    /// The identity of the data directory that counts. A replica with another one has lost that.
     directory_id: u64,
     is_witness: bool,
     durable: Durable,
@@ -122,6 +122,22 @@ impl Checks {
     pub(super) fn lose(&mut self, id: u64) {
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
             known.is_lost = true;
+        }
+    }
+
+    /// Whether the group may count on data that this replica has lost.
+    pub(super) fn is_lost(&self, id: u64) -> bool {
+        self.replicas
+            .get(&ReplicaId(id))
+            .is_some_and(|it| it.is_lost)
+    }
+
+    /// Notes that the group counts on a replica's former data directory no more, but on this one.
+    pub(super) fn renewed(&mut self, id: u64, directory_id: u64) {
+        let known = self.replicas.get_mut(&ReplicaId(id));
+        if let Some(known) = known.filter(|it| it.directory_id != directory_id) {
+            (known.directory_id, known.is_lost) = (directory_id, false);
+            self.leading.renewed(ReplicaId(id));
         }
     }
 

@@ -1,0 +1,153 @@
+//! The start of a member that has lost data, or some of it.
+
+use std::time::Duration;
+
+use little_raft_core::Member;
+
+use super::Builder;
+use crate::clock;
+use crate::engine::Opening;
+use crate::error::StartError;
+use crate::heal::mark::{Mark, now};
+use crate::heal::{HealError, Healing};
+use crate::identity::random;
+use crate::state_machine::StateMachine;
+use crate::storage::{Bootstrap, Storage};
+
+/// An initial member that must not begin without the others waits this long for them: a hundred years.
+pub(super) const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+
+/// A storage that is open, the identity that was asked of it, and the mark as it is to be now.
+pub(super) type Open = (Opening, Bootstrap, Option<Mark>);
+
+impl<M: StateMachine> Builder<M> {
+    /// Whether a member that has lost data becomes whole again by itself; default: yes. See [`heal`](crate::heal).
+    ///
+    /// With a storage or a cluster of your own, an empty member heals. A damaged one needs the built-in ones.
+    pub fn heal(mut self, heals: bool) -> Self {
+        self.heals = heals;
+        self
+    }
+
+    /// Heals with these settings. They also give the [`data_dir`](Self::data_dir).
+    pub fn healing(mut self, healing: Healing) -> Self {
+        self.data_dir = Some(healing.log_dir.clone());
+        self.healing = Some(healing);
+        self
+    }
+
+    /// Lets an empty initial member wait for all the others, and not only for ten seconds, before it helps to begin a new group. Use it
+    /// where a member can lose its whole disk, and the mark beside its data directory with it.
+    pub fn wait_for_all_initial_members(mut self) -> Self {
+        self.waits_for_all = true;
+        self
+    }
+
+    /// Completes the settings for healing. There are none for a storage of the user's own.
+    pub(super) fn complete_healing(&mut self) {
+        let given = self.healing.take();
+        if self.heals && self.storage.is_none() {
+            let dir = self.chosen_data_dir();
+            let healing = given.unwrap_or_else(|| Healing::new(&dir)).log_dir(dir);
+            #[cfg(feature = "net")]
+            let healing = match self.tls.clone().filter(|_| healing.tls.is_none()) {
+                Some(tls) => healing.tls(tls),
+                None => healing,
+            };
+            self.healing = Some(healing);
+        }
+    }
+
+    /// Opens the storage. A damaged log is given up, if the group can go on without it.
+    pub(super) fn open_or_repair(&mut self, machine: &mut M) -> Result<Open, StartError> {
+        match self.open(machine) {
+            Err(error) if self.repair(&error) => self.open(machine),
+            opened => opened,
+        }
+    }
+
+    fn open(&mut self, machine: &mut M) -> Result<Open, StartError> {
+        let storage = self.take_storage()?;
+        let mark = self.healing.as_ref().map(Healing::former_mark);
+        let mut mark = mark.transpose()?.flatten();
+        let (cluster, initial_members) = match &mut mark {
+            Some(mark) => self.cluster_of_former_member(&*storage, mark)?,
+            None => self.described_cluster(&*storage)?,
+        };
+        let bootstrap = Bootstrap {
+            cluster,
+            replica: self.id,
+            directory_id: random(),
+            initial_members,
+        };
+        let opening = Opening::open(storage, &bootstrap, machine, clock::now())?;
+        Ok((opening, bootstrap, mark))
+    }
+
+    /// Returns whether the log that this error is about was moved aside.
+    #[cfg(all(feature = "wal", feature = "net"))]
+    fn repair(&self, error: &StartError) -> bool {
+        use crate::heal::Damage;
+        // The files of a state machine can't be moved while it has them open.
+        let damage = Damage::of_start(error).filter(|it| matches!(it, Damage::Log(_)));
+        let healing = self.healing.as_ref().filter(|_| self.cluster.is_none());
+        match healing
+            .zip(damage)
+            .map(|(healing, damage)| healing.repair(&damage))
+        {
+            Some(Ok(())) => true,
+            None | Some(Err(HealError::Alone)) => false,
+            Some(Err(why)) => {
+                tracing::error!(id = %self.id, "this member can't heal: {why}");
+                false
+            }
+        }
+    }
+
+    #[cfg(not(all(feature = "wal", feature = "net")))]
+    fn repair(&self, _: &StartError) -> bool {
+        false
+    }
+
+    /// Returns the cluster and the initial members for a directory in which a member has lived.
+    ///
+    /// Rule 13: an empty one begins a new group only together with all former members. Any of them may have the data.
+    fn cluster_of_former_member(
+        &mut self,
+        storage: &dyn Storage,
+        mark: &mut Mark,
+    ) -> Result<(u64, Vec<Member>), StartError> {
+        self.waits_for_all = true;
+        let (id, cluster) = (mark.identity.replica, mark.identity.cluster);
+        let joins_again = Ok((cluster, Vec::new()));
+        if let Some(recorded) = storage.identity()? {
+            // An earlier start has joined again, whatever the description says.
+            let has_healed = !mark.repairs.is_empty() && recorded.initial_members.is_empty();
+            return match has_healed && recorded.cluster == cluster {
+                true => joins_again,
+                false => self.described_cluster(storage),
+            };
+        }
+        if !mark.is_healing() {
+            mark.begin_repair("its data directory was empty".into(), now(), None);
+        }
+        let healing = self.healing.as_ref().expect("it has given the mark");
+        let is_group_up = || id == self.id && healing.is_group_up(mark);
+        let is_described = |member: &Member| self.members.iter().any(|it| it.id == member.id);
+        let waits_for_all_former = mark.members.members.iter().all(is_described);
+        let former = || HealError::FormerMember {
+            id,
+            cluster,
+            mark: healing.mark_path(),
+        };
+        match self.described_cluster(storage) {
+            Err(StartError::NobodyToJoin(_)) if is_group_up() => joins_again,
+            Err(StartError::NobodyToJoin(_)) if id == self.id => Err(former().into()),
+            // An operator may have added it to another cluster.
+            described if self.joins => described,
+            Ok(described) if waits_for_all_former && described.0 == cluster => Ok(described),
+            _ if is_group_up() => joins_again,
+            _ => Err(former().into()),
+        }
+    }
+}

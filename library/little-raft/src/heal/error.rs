@@ -1,0 +1,67 @@
+//! The reasons why a member doesn't heal.
+
+use std::io;
+use std::path::PathBuf;
+
+use little_raft_core::ReplicaId;
+use thiserror::Error;
+
+use crate::error::StorageError;
+
+/// Why a member has not healed. No data was moved, unless the disk failed on the way.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum HealError {
+    /// The data directory was a mounted volume, and is none now.
+    #[error(
+        "{} was a mounted volume, and is none now; mount it and start again, or delete {} if the volume is gone for good",
+        dir.display(), mark.display()
+    )]
+    NotMounted {
+        /// The data directory.
+        dir: PathBuf,
+        /// The mark beside it.
+        mark: PathBuf,
+    },
+    /// The directory is empty, and belonged to a member of a group that doesn't answer.
+    #[error(
+        "the data directory is empty, but member {id} of cluster {cluster:016x} has lived here, and no other member answers; start \
+         again when one is up, or delete {} to begin a new, empty group", mark.display()
+    )]
+    FormerMember {
+        /// The former member.
+        id: ReplicaId,
+        /// Its cluster.
+        cluster: u64,
+        /// The mark that names it.
+        mark: PathBuf,
+    },
+    /// No other member is known that could have the data.
+    #[error("no other member is known that has the data")]
+    Alone,
+    /// The limit of repairs is reached.
+    #[error("it was repaired {0} times within a day already; check its disk and memory")]
+    TooOften(u32),
+    /// The others have lost entries that this replica has.
+    #[error("it may have the only complete copy of the data")]
+    LastCopy,
+    /// Too few members run the same version.
+    #[error(
+        "no majority of the members runs version {0:?}, and another version may compute another state"
+    )]
+    OtherVersion(String),
+    /// The group has not committed that it goes on without this member's data.
+    #[error("its group has not agreed to go on without its data: {0}")]
+    NotRenewed(String),
+    /// The data directory can't be used.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// A file can't be moved aside.
+    #[error("{} can't be moved aside: {source}", path.display())]
+    NotMoved {
+        /// The file or folder.
+        path: PathBuf,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+}

@@ -1,0 +1,375 @@
+//! Members lose their data, or a part of it, and become whole again by themselves. They have real files and connections.
+#![allow(missing_docs)]
+
+mod common;
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
+use little_raft::error::{StartError, StopReason, StorageError};
+use little_raft::event::Event;
+use little_raft::heal::{Damage, HealError, Healing};
+use little_raft::members::Role;
+use little_raft::{Builder, MemberChange, Replica};
+
+/// The first command. Its bytes are found in the log by this text.
+const FIRST: &str = "the first command";
+
+struct Group {
+    replicas: Vec<Option<Replica<Journal>>>,
+    members: Vec<(u64, String)>,
+    /// What all replicas have told.
+    told: Arc<Mutex<Vec<String>>>,
+    adjust: fn(Healing) -> Healing,
+    dir: Dir,
+    _bound: Bound,
+}
+
+impl Group {
+    fn new(name: &str) -> Self {
+        Self::with(name, 3, |healing| healing)
+    }
+
+    /// Starts a group that has two commands, and whose members have their marks.
+    fn with(name: &str, count: u64, adjust: fn(Healing) -> Healing) -> Self {
+        let mut group = Self {
+            replicas: (0..count).map(|_| None).collect(),
+            members: members(count),
+            told: Arc::default(),
+            adjust,
+            dir: Dir::new(name),
+            _bound: Bound::new(),
+        };
+        (1..=count).for_each(|id| group.start(id));
+        group.propose(1, FIRST);
+        group.propose(1, "the second");
+        (1..=count).for_each(|id| group.await_whole(id));
+        group
+    }
+
+    fn data(&self, id: u64) -> PathBuf {
+        self.dir.0.join(id.to_string())
+    }
+
+    fn healing(&self, id: u64) -> Healing {
+        (self.adjust)(Healing::new(self.data(id)))
+    }
+
+    fn builder(&self, id: u64) -> Builder<Journal> {
+        let told = self.told.clone();
+        let hear = move |event: &Event| {
+            if matches!(event, Event::Healing(_) | Event::Warning(_)) {
+                told.lock().expect("no panic").push(event.to_string());
+            }
+        };
+        let builder = Replica::builder(id).healing(self.healing(id));
+        builder.timing(timing()).observer(hear)
+    }
+
+    fn try_to_start(&self, id: u64) -> Result<Replica<Journal>, StartError> {
+        let builder = self.builder(id).members(self.members.clone());
+        builder.start(Journal::default())
+    }
+
+    fn start(&mut self, id: u64) {
+        self.replicas[id as usize - 1] = Some(self.try_to_start(id).expect("it starts"));
+    }
+
+    fn stop(&mut self, id: u64) {
+        stop(self.replicas[id as usize - 1].take());
+    }
+
+    fn at(&self, id: u64) -> &Replica<Journal> {
+        self.replicas[id as usize - 1].as_ref().expect("it runs")
+    }
+
+    fn propose(&self, id: u64, command: &'static str) {
+        until("a command", || outcome(self.at(id).propose(command)).ok());
+    }
+
+    /// Flips a bit of the first command in a replica's log.
+    fn damage(&self, id: u64) {
+        let files = fs::read_dir(self.data(id)).expect("it is there").flatten();
+        let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
+        let first = files.map(|it| it.path()).filter(is_segment).min();
+        let path = first.expect("it has a log");
+        let bytes = fs::read(&path).expect("it is read");
+        let at = bytes
+            .windows(FIRST.len())
+            .position(|it| it == FIRST.as_bytes());
+        let at = at.expect("it has the command");
+        let file = fs::File::options()
+            .write(true)
+            .open(path)
+            .expect("it opens");
+        std::os::unix::fs::FileExt::write_all_at(&file, &[bytes[at] ^ 1], at as u64)
+            .expect("it is written");
+    }
+
+    /// Waits until the replica has all commands and its mark, and all members vote with their own directories.
+    fn await_whole(&self, id: u64) {
+        let replica = self.at(id);
+        until("it is whole", || {
+            let first = outcome(replica.read(|it| it.commands.first().cloned())).ok()?;
+            assert_eq!(first.as_deref(), Some(FIRST));
+            let status = replica.status();
+            let mut members = status.members.iter();
+            let all_vote =
+                members.all(|it| it.role == Some(Role::Voter) && it.directory_id.is_some());
+            let has_mark = self.dir.0.join(format!("{id}.member")).exists();
+            (all_vote && has_mark && status.repair.is_none_or(|it| it.ended.is_some()))
+                .then_some(())
+        });
+    }
+
+    fn has_told(&self, text: &str) -> bool {
+        let told = self.told.lock().expect("no panic");
+        told.iter().any(|it| it.contains(text))
+    }
+}
+
+fn is_damage(started: Result<Replica<Journal>, StartError>) -> bool {
+    matches!(started, Err(StartError::Storage(StorageError::Damaged(_))))
+}
+
+#[test]
+fn a_member_with_a_damaged_log_heals_at_its_start() {
+    let mut group = Group::new("heal-log");
+    // A later write proves that the first command was flushed. Else its damage looks like an unfinished write.
+    group.propose(3, "the third");
+    group.stop(3);
+    group.damage(3);
+    group.start(3);
+    group.await_whole(3);
+    let repair = group.at(3).status().repair.expect("it was repaired");
+    assert!(repair.cause.contains("is damaged at byte"), "{repair:?}");
+    assert!(!repair.old_data.expect("it was moved").exists());
+    assert!(group.has_told("heals") && group.has_told("is whole again after"));
+    // Its vote counts.
+    group.stop(1);
+    group.propose(3, "without the first member");
+}
+
+#[test]
+fn damaged_data_stays_while_the_group_needs_it() {
+    let mut group = Group::new("heal-needed");
+    group.propose(3, "the third");
+    group.stop(2);
+    group.stop(3);
+    group.damage(3);
+    assert!(is_damage(group.try_to_start(3)));
+    assert!(!group.data(3).join("damaged").exists());
+    assert!(group.data(3).join("manifest").exists());
+    group.start(2);
+    group.start(3);
+    group.await_whole(3);
+}
+
+#[test]
+fn repairs_have_a_daily_limit() {
+    let mut group = Group::with("heal-limit", 3, |it| it.repairs_per_day(1));
+    for is_repaired in [true, false] {
+        group.propose(3, "one more");
+        group.stop(3);
+        group.damage(3);
+        if is_repaired {
+            group.start(3);
+            group.await_whole(3);
+        }
+    }
+    assert!(is_damage(group.try_to_start(3)));
+    let refused = group.healing(3).repair(&Damage::Log("a test".into()));
+    assert!(
+        matches!(refused, Err(HealError::TooOften(1))),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn a_copy_of_a_member_that_answers_is_not_renewed() {
+    let group = Group::new("heal-copy");
+    let copy = group.dir.0.join("copy");
+    fs::copy(
+        group.dir.0.join("3.member"),
+        group.dir.0.join("copy.member"),
+    )
+    .expect("it is copied");
+    let refused = Healing::new(copy).repair(&Damage::Log("a test".into()));
+    assert!(
+        matches!(refused, Err(HealError::NotRenewed(_))),
+        "{refused:?}"
+    );
+    assert!(
+        group
+            .at(1)
+            .members()
+            .iter()
+            .all(|it| it.role == Some(Role::Voter))
+    );
+}
+
+#[test]
+fn rot_is_found_while_the_member_runs() {
+    let often = |it: Healing| it.scrub_interval(Duration::from_millis(50));
+    let mut group = Group::with("heal-rot", 3, often);
+    group.propose(3, "the third");
+    // The group needs this member now, so it runs on.
+    group.stop(2);
+    group.damage(3);
+    until("a warning", || {
+        group.has_told("is damaged at byte").then_some(())
+    });
+    group.propose(3, "it still votes");
+
+    group.start(2);
+    let reason = until("it stops", || group.at(3).status().stopped);
+    assert!(matches!(reason, StopReason::Damaged(_)), "{reason}");
+    let stopped = group.replicas[2].take().expect("it ran").stop();
+    assert_eq!(outcome(stopped), Err(reason.clone()));
+    let damage = Damage::of(&reason).expect("it is damage");
+    group.healing(3).repair(&damage).expect("it is repaired");
+    group.start(3);
+    group.await_whole(3);
+}
+
+#[test]
+fn a_state_that_differs_gives_way_only_to_the_same_version() {
+    let mut group = Group::with("heal-differs", 3, |it| it.version("1"));
+    group.stop(3);
+    let differs = Damage::Differs("a test".into());
+    let refused = group.healing(3).version("2").repair(&differs);
+    assert!(
+        matches!(refused, Err(HealError::OtherVersion(_))),
+        "{refused:?}"
+    );
+    group.healing(3).repair(&differs).expect("it is repaired");
+    group.start(3);
+    group.await_whole(3);
+    let repair = group.at(3).status().repair.expect("it was repaired");
+    assert!(
+        repair
+            .old_data
+            .expect("it was moved")
+            .join("manifest")
+            .exists()
+    );
+}
+
+/// Its description alone would begin a new group at once.
+#[test]
+fn the_only_initial_member_does_not_begin_its_group_again() {
+    let mut group = Group::new("heal-founder");
+    let all = group.members.clone();
+    (1..=3).for_each(|id| group.stop(id));
+    fs::remove_dir_all(&group.dir.0).expect("it is there");
+    group.members.truncate(1);
+    group.start(1);
+    group.propose(1, FIRST);
+    let join = |group: &Group, id: u64| {
+        let builder = group
+            .builder(id)
+            .join(&all[0].1)
+            .address(&all[id as usize - 1].1);
+        Some(builder.start(Journal::default()).expect("it joins"))
+    };
+    group.replicas[1] = join(&group, 2);
+    group.replicas[2] = join(&group, 3);
+    (1..=3).for_each(|id| group.await_whole(id));
+    (1..=3).for_each(|id| group.stop(id));
+
+    fs::remove_dir_all(group.data(1)).expect("it is there");
+    let alone = group.try_to_start(1).map(drop);
+    assert!(
+        matches!(alone, Err(StartError::Heal(HealError::FormerMember { .. }))),
+        "{alone:?}"
+    );
+    group.replicas[1] = join(&group, 2);
+    group.replicas[2] = join(&group, 3);
+    group.start(1);
+    group.await_whole(1);
+    group.stop(1);
+    group.start(1);
+
+    // A member that has joined heals with its own description, too.
+    group.stop(3);
+    fs::remove_dir_all(group.data(3)).expect("it is there");
+    group.replicas[2] = join(&group, 3);
+    group.await_whole(3);
+}
+
+#[test]
+fn a_removed_member_loses_its_mark() {
+    let group = Group::new("heal-removed");
+    outcome(group.at(1).change_members(MemberChange::new().remove(3))).expect("it is removed");
+    let mark = group.dir.0.join("3.member");
+    until("the mark is gone", || (!mark.exists()).then_some(()));
+}
+
+/// The others have lost their disks with the marks, and have begun a second group at the same addresses.
+#[test]
+fn the_last_copy_is_not_given_up_for_a_second_group() {
+    let mut group = Group::new("heal-second");
+    (1..=3).for_each(|id| group.stop(id));
+    for id in [1, 2] {
+        fs::remove_dir_all(group.data(id)).expect("it is there");
+        fs::remove_file(group.dir.0.join(format!("{id}.member"))).expect("it is there");
+        let hasty = group
+            .builder(id)
+            .adjust(|config| config.bootstrap_wait = Duration::ZERO);
+        let started = hasty
+            .members(group.members.clone())
+            .start(Journal::default());
+        group.replicas[id as usize - 1] = Some(started.expect("it starts"));
+    }
+    for _ in 0..10 {
+        group.propose(1, "of the second group");
+    }
+    let refused = group.healing(3).repair(&Damage::Log("a test".into()));
+    assert!(
+        matches!(refused, Err(HealError::NotRenewed(_))),
+        "{refused:?}"
+    );
+    assert!(group.data(3).join("manifest").exists());
+}
+
+/// The log of the others still begins at index 1, so no snapshot hides what the machine had before.
+#[test]
+fn a_repair_leaves_no_state_of_an_older_snapshot_behind() {
+    let mut group = Group::new("heal-snapshot");
+    let snapshots = group.data(3).join("snapshots");
+    let files = || -> Vec<PathBuf> {
+        let mut files: Vec<_> = fs::read_dir(&snapshots)
+            .expect("it is there")
+            .flatten()
+            .map(|it| it.path())
+            .collect();
+        files.sort();
+        files
+    };
+    let mut oldest = None;
+    for _ in 0..4 {
+        group.propose(3, "one more");
+        outcome(group.at(3).take_snapshot()).expect("it is taken");
+        let first = files().remove(0);
+        oldest.get_or_insert_with(|| (first.clone(), fs::read(first).expect("it is there")));
+    }
+    group.propose(3, "the last");
+    let commands = |replica: &Replica<Journal>| {
+        until("a read", || {
+            outcome(replica.read(|it| it.commands.clone())).ok()
+        })
+    };
+    group.stop(3);
+    files()
+        .iter()
+        .for_each(|it| fs::remove_file(it).expect("it is there"));
+    let (path, bytes) = oldest.expect("there was one");
+    fs::write(path, bytes).expect("it is written");
+    group.start(3);
+    group.await_whole(3);
+    assert!(group.at(3).status().repair.is_some());
+    assert_eq!(commands(group.at(3)), commands(group.at(1)));
+}

@@ -1,0 +1,73 @@
+//! The directory of a replica that is about to give up its data.
+
+use std::path::Path;
+
+use little_raft_core::{HardState, Identity, Position};
+
+use crate::directory::lock;
+use crate::disk::{Disk, DiskLock};
+use crate::error::OpenError;
+use crate::log_state::LogState;
+use crate::manifest::Manifest;
+use crate::recovery::readable_part;
+use crate::segment::segment_number;
+use crate::wal::Wal;
+
+/// The part of a stopped replica's directory that can still be read. The directory is locked as long as this value lives.
+pub struct DamagedDirectory {
+    /// The replica that the directory belongs to, if that can be read.
+    pub identity: Option<Identity>,
+    /// The hard state before the first damage.
+    pub hard_state: HardState,
+    /// The last entry before the first damage.
+    pub last: Position,
+    /// The names of the log's files and folders. If they are removed in this order, what is left is damaged until nothing is left.
+    pub names: Vec<String>,
+    _lock: Box<dyn DiskLock>,
+}
+
+impl DamagedDirectory {
+    /// Locks and reads the directory `dir`. Damage is no error here.
+    ///
+    /// # Errors
+    /// If the directory can't be listed or locked. [`OpenError::Locked`] means that the replica is running.
+    pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, OpenError> {
+        let failed = |error| OpenError::io(dir, error);
+        disk.create_dir(dir).map_err(failed)?;
+        let lock = lock(disk, dir)?;
+        let identity = Wal::identity(disk, dir).ok().flatten();
+        let log = identity.as_ref().and_then(|it| read_log(disk, dir, it));
+        let log = log.unwrap_or_default();
+        let mut names = disk.list(dir).map_err(failed)?;
+        names.retain(|name| turn(name).is_some());
+        names.sort_by_key(|name| turn(name));
+        Ok(Self {
+            identity,
+            hard_state: log.hard_state,
+            last: Position::new(log.last, log.term_at(log.last).unwrap_or(0)),
+            names,
+            _lock: lock,
+        })
+    }
+}
+
+fn read_log(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Option<LogState> {
+    let manifest = Manifest::load(disk, dir, identity.directory_id).ok()?;
+    Some(readable_part(
+        disk,
+        dir,
+        identity.directory_id,
+        manifest.listed(),
+    ))
+}
+
+/// Returns when a file of the log is removed. The manifest goes first and the identity last: one without the other is damage.
+fn turn(name: &str) -> Option<u8> {
+    match name {
+        "manifest" => Some(0),
+        "snapshots" | "recovered" => Some(1),
+        _ if segment_number(name).is_some() => Some(1),
+        "identity" => Some(2),
+        _ => None,
+    }
+}

@@ -1,0 +1,138 @@
+//! The errors with which a server ends, and their exit codes.
+
+use std::io;
+use std::path::Path;
+use std::process::ExitCode;
+
+use little_raft::error::{StartError, StopReason};
+use little_raft::heal::Damage;
+
+use crate::api::JwtError;
+use crate::config::{Address, ConfigError};
+use crate::data_dir::{self, DirError};
+use crate::port::tls::TlsError;
+use crate::skip;
+use crate::store::StoreError;
+
+/// The error that ended serving.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ServeError {
+    /// The settings can't be used.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The store can't be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The data directory can't be used.
+    #[error(transparent)]
+    DataDir(#[from] DirError),
+    /// The certificates can't be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The keys for tokens can't be used.
+    #[error(transparent)]
+    Jwt(#[from] JwtError),
+    /// The port can't be used.
+    #[error("can't listen on {address}: {source}; {}", where_else(source, flag))]
+    Listen {
+        /// The address.
+        address: Address,
+        /// The flag that sets the address.
+        flag: &'static str,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// The cluster has recorded this member as the other kind: as a witness, or as a full replica.
+    #[error(
+        "its cluster has this member for {}: remove the member, add it anew with another data directory, and start it \
+         {} --witness",
+        if *.is_witness { "a full one" } else { "a witness" },
+        if *.is_witness { "without" } else { "with" }
+    )]
+    RoleMismatch {
+        /// Whether this replica was started as a witness.
+        is_witness: bool,
+    },
+    /// The replica couldn't start.
+    #[error("the replica can't start: {0}")]
+    Start(StartError),
+    /// The replica stopped because of a failure.
+    #[error("the replica stopped: {0}")]
+    Stopped(StopReason),
+    /// The store panicked at a command.
+    #[error(
+        "the replica stopped: {reason}\nIf no corrected program is at hand, skip this entry on each member that stops at it:\n  {skip}"
+    )]
+    Command {
+        /// The entry and the text of the panic.
+        reason: StopReason,
+        /// The command line that skips the entry.
+        skip: String,
+    },
+    /// The operating system refused.
+    #[error("can't {action}: {source}")]
+    System {
+        /// The action that failed.
+        action: &'static str,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+}
+
+impl From<StartError> for ServeError {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::IsWitness { .. } => Self::RoleMismatch { is_witness: false },
+            StartError::NoWitness { .. } => Self::RoleMismatch { is_witness: true },
+            error => Self::Start(error),
+        }
+    }
+}
+
+impl ServeError {
+    /// Returns the error for the replica in `data_dir`, which has stopped because of a failure.
+    pub fn stopped(reason: StopReason, data_dir: &Path) -> Self {
+        match reason {
+            StopReason::Command { entry, .. } => {
+                let skip = skip::command_line(data_dir, entry);
+                Self::Command { reason, skip }
+            }
+            reason => Self::Stopped(reason),
+        }
+    }
+
+    /// Returns 2 for bad usage, 3 for damaged data, else 1.
+    pub fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
+            Self::Store(StoreError::Damaged { .. }) | Self::Stopped(StopReason::Damaged(_)) => {
+                ExitCode::from(3)
+            }
+            Self::Start(error) if Damage::of_start(error).is_some() => ExitCode::from(3),
+            _ => ExitCode::from(1),
+        }
+    }
+
+    /// Returns the damage that a repair may undo. For a damaged log, the replica's start has tried that already.
+    pub(super) fn damage(&self) -> Option<Damage> {
+        match self {
+            Self::Store(error @ StoreError::Damaged { .. }) => {
+                Some(Damage::State(error.to_string()))
+            }
+            Self::Start(error) => {
+                Damage::of_start(error).filter(|it| !matches!(it, Damage::Log(_)))
+            }
+            Self::Stopped(reason) => Damage::of(reason),
+            _ => None,
+        }
+    }
+}
+
+/// Returns advice for a port that can't be used.
+fn where_else(refused: &io::Error, flag: &str) -> String {
+    match data_dir::is_out_of_files(refused) {
+        true => data_dir::remedy(refused).into(),
+        false => format!("choose another with {flag}"),
+    }
+}

@@ -1,0 +1,29 @@
+//! Reads all records of the store now and then, so that damage is found while the other members still have the data.
+
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::store::{Reader, Revision};
+
+/// A pass reads this many bytes at a time, and pauses after them: 10 MB a second.
+const STEP_BYTES: usize = 1_000_000;
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Makes a pass after each interval. Damage fails the store, and that ends the replica.
+pub(super) async fn run(reader: Reader, interval: Duration) {
+    // The library reads the log at the end of each interval.
+    sleep(interval / 2).await;
+    loop {
+        let mut next = Some(Revision::default());
+        while let Some(from) = next {
+            let reader = reader.clone();
+            let step = spawn_blocking(move || reader.scrub(from, STEP_BYTES)).await;
+            let Ok(Ok(after)) = step else { return };
+            next = after;
+            sleep(PAUSE).await;
+        }
+        sleep(interval).await;
+    }
+}

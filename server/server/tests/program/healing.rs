@@ -1,0 +1,155 @@
+//! Servers lose their data, or a part of it, and get it again without a command. `.ci/heal` tries all kinds of damage under load.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use crate::common::{Server, http};
+use crate::ctl::{ctl, members, soon, until};
+
+const VALUE: &str = "a value that is found in the files";
+const WHOLE: &str = "is whole again after";
+
+/// Starts three servers that have a key, and their marks.
+fn three(flags: &[&str]) -> Vec<Server> {
+    let three = Server::three_with(flags);
+    soon(&three[0].client_url, &["put", "key", VALUE]);
+    let has_mark = |it: &Server| data(it).with_extension("member").exists();
+    until("all to have their marks", || three.iter().all(has_mark));
+    three
+}
+
+fn data(server: &Server) -> PathBuf {
+    server.flag("--data-dir").into()
+}
+
+fn wipe(server: &mut Server) {
+    server.kill();
+    fs::remove_dir_all(data(server)).expect("it is there");
+}
+
+/// Changes each copy of the value in this file. Returns whether there was one.
+fn rot(path: &Path) -> bool {
+    let bytes = fs::read(path).expect("it is there");
+    let file = fs::File::options()
+        .write(true)
+        .open(path)
+        .expect("it opens");
+    let places = bytes.windows(VALUE.len()).enumerate();
+    let places: Vec<_> = places.filter(|(_, it)| *it == VALUE.as_bytes()).collect();
+    for (at, _) in &places {
+        file.write_all_at(b"A", *at as u64).expect("it is written");
+    }
+    !places.is_empty()
+}
+
+fn await_whole(server: &Server) {
+    until("it to be whole", || server.said().contains(WHOLE));
+    let value = soon(&server.client_url, &["get", "key", "--print-value-only"]);
+    assert_eq!(value.trim(), VALUE);
+}
+
+#[test]
+fn a_damaged_store_is_fetched_again() {
+    let mut three = three(&[]);
+    soon(&three[2].client_url, &["get", "key"]);
+    three[2].stop();
+    assert!(rot(&data(&three[2]).join("store.redb")));
+    three[2].restart();
+    await_whole(&three[2]);
+    let metrics = http(three[2].address(), "/metrics");
+    assert!(metrics.contains("little_raft_is_healing 0"), "{metrics}");
+    assert!(!metrics.contains("last_repair_timestamp_seconds 0\n"));
+    three[0].kill();
+    soon(&three[2].client_url, &["put", "its vote", "counts"]);
+}
+
+#[test]
+fn rot_under_a_running_server_is_found_and_healed() {
+    let three = three(&["--scrub-interval", "200ms"]);
+    soon(&three[2].client_url, &["put", "later", "x"]);
+    assert!(rot(&data(&three[2]).join("raft/0000000000000001.log")));
+    await_whole(&three[2]);
+}
+
+#[test]
+fn a_wiped_member_needs_no_flags_of_its_first_start() {
+    let mut three = three(&[]);
+    wipe(&mut three[2]);
+    three[2].drop_flag("--initial-cluster");
+    three[2].drop_flag("--initial-advertise-peer-urls");
+    three[2].restart();
+    await_whole(&three[2]);
+    assert_eq!(members(&three[2].client_url).len(), 3);
+}
+
+#[test]
+fn two_wiped_members_wait_for_the_third_and_three_begin_anew() {
+    let mut three = three(&[]);
+    three[2].kill();
+    for server in &mut three[..2] {
+        wipe(server);
+        server.restart();
+    }
+    // Without their marks, they would begin a cluster after ten seconds.
+    let both = format!("{},{}", three[0].client_url, three[1].client_url);
+    let begun = std::time::Instant::now();
+    while begun.elapsed().as_secs() < 13 {
+        let put = ctl(&[
+            "--endpoints",
+            &both,
+            "--command-timeout=2s",
+            "put",
+            "new",
+            "x",
+        ]);
+        assert!(
+            !put.status.success(),
+            "two wiped members have taken a write"
+        );
+    }
+
+    fs::remove_dir_all(data(&three[2])).expect("it is there");
+    three[2].restart();
+    soon(&both, &["put", "new", "x"]);
+    assert_eq!(soon(&both, &["get", "key"]), "");
+    until("a warning", || {
+        three[0].said().contains("belongs to a new group now")
+    });
+}
+
+/// Only the replaced member has the newest entry, and it needs the vote of one that has never heard of its new directory.
+#[test]
+fn a_member_under_its_old_id_is_heard_by_one_that_was_away() {
+    let mut five = Server::group(&[&[][..]; 5]);
+    let first = five[0].client_url.clone();
+    soon(&first, &["put", "key", VALUE]);
+    for server in &five {
+        until("its mark", || {
+            data(server).with_extension("member").exists()
+        });
+    }
+    // A read has all that was committed before it, so also the directories of all.
+    soon(&five[4].client_url, &["get", "key"]);
+    five[4].stop();
+
+    let (peer, list) = (five[1].flag("--listen-peer-urls"), members(&first));
+    let id = list
+        .iter()
+        .find(|row| row.contains(&peer))
+        .and_then(|row| row.split(", ").next());
+    wipe(&mut five[1]);
+    soon(&first, &["member", "remove", id.expect("it is listed")]);
+    soon(&first, &["member", "add", "m1", "--peer-urls", &peer]);
+    five[1].set_flag("--initial-cluster-state", "existing");
+    five[1].restart();
+    until("it to vote", || five[1].said().contains(WHOLE));
+
+    five[3].stop();
+    soon(&five[1].client_url, &["put", "newest", "x"]);
+    five[0].kill();
+    five[2].kill();
+    five[3].restart();
+    five[4].restart();
+    assert_eq!(soon(&five[4].client_url, &["get", "newest"]), "newest\nx\n");
+}
