@@ -255,6 +255,8 @@ impl Dir {
 impl Drop for Dir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
+        // A replica that had the whole directory has left its mark beside it.
+        let _ = std::fs::remove_file(self.0.with_extension("member"));
     }
 }
 
