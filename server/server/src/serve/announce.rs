@@ -30,7 +30,7 @@ const ARRIVING: &str =
 pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>) {
     let mut complain_at = Instant::now() + FIRST_COMPLAINT;
     let mut lost_at = Instant::now();
-    let mut has_heard_leader = false;
+    let (mut has_heard_leader, mut has_published) = (false, false);
     loop {
         let is_member = |id| id == api.id;
         let (status, own) = (api.node.status(), api.own_attributes());
@@ -58,6 +58,10 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
                 if let Err(status) = api.node.propose(Kind::Attributes(attributes)).await {
                     tracing::debug!(%status, "name and client URLs are not published yet");
                 }
+            }
+            if !has_published && api.reader.attributes().get(&own.id) == Some(&own) {
+                has_published = true;
+                tracing::info!("the cluster has this member's name and client URLs");
             }
         }
         api.node.changed_or(INTERVAL).await;
