@@ -38,6 +38,13 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         running.is_some_and(|running| running.progress().state == State::Leader)
     }
 
+    /// Whether this replica says to lead, and another one has committed more than it knows.
+    pub(super) fn is_replaced(&self, id: u64) -> bool {
+        let running = self.seats[&id].running.as_ref();
+        let is_behind = running.is_some_and(|it| it.raft().committed() < self.checks.committed());
+        is_behind && self.says_to_lead(id) && self.leader().is_some_and(|newest| newest != id)
+    }
+
     /// Returns the members that the newest leader knows to be committed. Without a leader there are none.
     pub(super) fn members(&self) -> Vec<u64> {
         let leader = self

@@ -8,7 +8,7 @@ use little_raft::engine::{EngineInput, ReadTask};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::members::Membership;
 use little_raft::state_machine::ResponseCodec;
-use little_raft::{Entry, ReplicaId, StateMachine};
+use little_raft::{Entry, StateMachine};
 use little_raft_core::message::Body;
 use little_raft_core::{Config, Now, Raft};
 
@@ -109,12 +109,8 @@ impl<M: StateMachine<Response: Debug>> Either<M> {
         each!(self, it => it.has_work(part))
     }
 
-    pub(super) fn delay_read(&mut self, to: ReplicaId) {
-        each!(self, it => it.delay_read(to));
-    }
-
-    pub(super) fn end_late_read(&mut self) {
-        each!(self, it => it.end_late_read());
+    pub(super) fn delay_reads(&mut self, are_delayed: bool) {
+        each!(self, it => it.delay_reads(are_delayed));
     }
 
     pub(super) fn is_reading(&self) -> bool {

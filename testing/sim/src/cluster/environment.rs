@@ -76,6 +76,11 @@ impl Environment {
         self.uncommitted_bytes_max < 1 << 20
     }
 
+    /// Whether replicas read all committed entries from their disks.
+    pub(super) fn has_no_cache(&self) -> bool {
+        self.cache_bytes_max == 0
+    }
+
     pub(super) fn limit(&self, config: Config) -> Config {
         Config {
             message_bytes_max: self.message_bytes_max,

@@ -39,7 +39,7 @@ pub(super) enum Fault {
     OlderCopy,
     /// A majority is wiped, last of all.
     WipedMajority,
-    /// A leader loses its place while it reads from its log.
+    /// A leader loses its place while it reads from its log, and those entries are replaced.
     LateRead,
     /// A copy of a data directory runs beside the original.
     Twin,
@@ -113,10 +113,10 @@ impl Fault {
             Self::Isolated => "a replica was cut off",
             Self::OneWay => "a link worked one way",
             Self::SlowDisk => "a disk was slow",
-            Self::FullDisk => "a disk was full",
-            Self::FailedDisk => "an operation of a disk failed",
-            Self::Transfer => "leadership was handed over",
-            Self::Members => "members were changed",
+            Self::FullDisk => "a disk was to be full",
+            Self::FailedDisk => "an operation of a disk was to fail",
+            Self::Transfer => "leadership was to be handed over",
+            Self::Members => "members were to be changed",
             Self::Wipe => "a disk was to be wiped",
             Self::Rot => "data was to rot",
             Self::LostMajority => "a majority was to be lost",
@@ -124,18 +124,18 @@ impl Fault {
             Self::HungDisk => "a disk hung",
             Self::FailedReads => "reads of the log were to fail",
             Self::Stranded => "a leader was to be cut off while clients read there",
-            Self::Timing => "timing was changed",
+            Self::Timing => "timing was to be changed",
             Self::Stop => "a replica was to stop",
             Self::Split => "the group was split",
             Self::Bridge => "only one heard the others",
             Self::WallClock => "a wall clock jumped",
-            Self::Forgery => "a message was forged",
+            Self::Forgery => "a message was to be forged",
             Self::TornChange => "the group was parted during a change of members",
             Self::OlderCopy => "the last copy stopped, because the others had lost entries",
             Self::Twin => "a copy of a directory was to run beside the original",
             Self::Move => "replicas were to move to other addresses",
             Self::Join => "a new replica was to join by one address",
-            Self::LateRead => "a leader lost its place while it read uncommitted entries",
+            Self::LateRead => "a leader led again, and got entries that were replaced meanwhile",
             Self::WipedMajority => "a majority was wiped, and the last copy kept its data",
         }
     }

@@ -12,7 +12,6 @@ use little_raft_core::{Change, Input, Position, Role};
 
 use super::conditions;
 use super::disk::Failure;
-use super::either::Either;
 use super::environment::draw_timing;
 use super::fault::Fault;
 use super::world::{Due, World, address};
@@ -164,6 +163,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
                 last: Position::new(highest, highest),
             });
         }
+        self.reach("a forged message arrived");
         self.say(format!("{id} gets a forged {:?}", forged.body));
         // It may come from a later start of its sender than those that were heard.
         self.checks.arrives(self.now, &forged);
@@ -205,6 +205,15 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         ours.iter().for_each(|id| self.at(after, Due::Repair(*id)));
     }
 
+    /// Loses the messages that are on their way over links that are cut.
+    pub(super) fn lose_what_is_cut(&mut self) {
+        let is_lost = |due: &Due| match due {
+            Due::Arrive(message) => self.cut.contains(&(message.from.0, message.to.0)),
+            _ => false,
+        };
+        self.due.retain(|_, due| !is_lost(due));
+    }
+
     /// Cuts all links but those of `id`.
     fn leave_a_bridge(&mut self, id: u64) {
         let others: Vec<u64> = self.seats.keys().copied().filter(|it| *it != id).collect();
@@ -244,7 +253,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             seat.is_far = false;
             seat.disk.set_room(None);
             seat.disk.fail_reads(None);
-            seat.running.iter_mut().for_each(Either::end_late_read);
+            seat.running.iter_mut().for_each(|it| it.delay_reads(false));
             self.note_failed_reads(id, "a read failed while a replica ran");
             self.go_on(id);
             self.schedule(id);

@@ -25,12 +25,19 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         if !begins || !may_be || !self.random.chance(10) {
             return;
         }
-        self.reach("a leader was paused while it was confirmed");
         self.say(format!("{id} is paused while it is confirmed"));
         self.standstill(id).is_paused = true;
         let timeout = self.election_nanos();
         let end = self.random.between(3, 6) * timeout;
         self.at(end, Due::Repair(id));
         self.at(end - timeout, Due::ReadOn(id, self.now + end));
+        self.at(end - 1, Due::EndOfPause(id));
+    }
+
+    /// Counts a pause during which another leader has committed something.
+    pub(super) fn end_of_pause(&mut self, id: u64) {
+        if self.standstill(id).is_paused && self.is_replaced(id) {
+            self.reach("a leader was replaced while it was confirmed");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! One replica: the library's engine, log writer, file reader and applier, each with one piece of work at a time. In
 //! production they run in threads. Here the simulator decides their order.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::mem;
 use std::sync::Arc;
@@ -28,6 +28,7 @@ use little_raft_wal::Options;
 use super::checks::{Durable, Watched};
 use super::disk::{Failure, SimDisk};
 use super::duties::OnDuty;
+use super::fault::Fault;
 use super::progress::Progress;
 use crate::random::Random;
 
@@ -80,10 +81,11 @@ pub(super) struct Replica<M: StateMachine> {
     to_files: VecDeque<FileWork>,
     /// Entries that were read from the log. The algorithm gets them later, and the log may change until then.
     fetched: Option<Read>,
-    /// A read that ended after this replica had lost leadership. It counts as still under way until the same is read again.
-    late_read: Option<Read>,
-    /// The follower for which the next read takes so long.
-    is_late_for: Option<ReplicaId>,
+    /// The reads that ended after this replica had lost leadership, by follower. Each counts as still under way until the same is
+    /// read again.
+    late_reads: BTreeMap<ReplicaId, Read>,
+    /// Whether all reads become late ones, and none ends.
+    delays_reads: bool,
     to_apply: VecDeque<ApplyWork<M>>,
     saving: Option<(Base, FullSnapshot<M::Snapshot>)>,
     /// The snapshots that are sent to followers.
@@ -140,15 +142,13 @@ pub(super) struct Came {
     pub(super) record: Option<Recording>,
     /// Why the replica stops, if it does.
     pub(super) stop: Option<StopReason>,
-    /// A situation to count. It is also a good moment for a fault.
+    /// A situation to count.
     pub(super) reached: Option<&'static str>,
     /// Whether it begins to receive a snapshot.
     pub(super) begins_snapshot: bool,
-    /// The follower for which a leader begins to read entries that are not committed.
-    pub(super) reads_uncommitted: Option<ReplicaId>,
     /// The leader that it has left to campaign, though it had heard that one within an election timeout.
     pub(super) deserted: Option<ReplicaId>,
-    /// A situation to count.
+    /// Another situation to count.
     pub(super) noted: Option<&'static str>,
 }
 
@@ -200,8 +200,8 @@ impl<M: StateMachine> Replica<M> {
             writes: Vec::new(),
             to_files: VecDeque::new(),
             fetched: None,
-            late_read: None,
-            is_late_for: None,
+            late_reads: BTreeMap::new(),
+            delays_reads: false,
             to_apply: VecDeque::new(),
             saving: None,
             readers: Vec::new(),
@@ -250,18 +250,16 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
-    /// Lets the next read for this follower take until the same is read again.
-    pub(super) fn delay_read(&mut self, to: ReplicaId) {
-        self.is_late_for = Some(to);
-    }
-
-    /// Ends a late read if the algorithm still waits for it.
-    pub(super) fn end_late_read(&mut self) {
-        self.is_late_for = None;
+    /// Begins or ceases to delay all reads of the log. The delayed reads that the algorithm still waits for end.
+    pub(super) fn delay_reads(&mut self, are_delayed: bool) {
+        self.delays_reads = are_delayed;
         let term = self.engine.raft().term();
-        if let Some(read) = self.late_read.take_if(|read| read.term == term) {
-            let fetched = Input::Fetched(read.to, read.entries);
-            self.give(EngineInput::Raft(fetched));
+        for (to, read) in mem::take(&mut self.late_reads) {
+            if read.term == term && !are_delayed {
+                self.give(EngineInput::Raft(Input::Fetched(to, read.entries)));
+            } else {
+                self.late_reads.insert(to, read);
+            }
         }
     }
 
@@ -335,7 +333,7 @@ impl<M: StateMachine> Replica<M> {
             }
             _ => None,
         });
-        came.reads_uncommitted = self.begin_reads(&outputs.files);
+        came.reached = self.end_late_reads(&outputs.files);
         self.writes.extend(outputs.write);
         let installs = outputs
             .apply
@@ -368,38 +366,40 @@ impl<M: StateMachine> Replica<M> {
     fn end_read(&mut self, read: Read) -> Came {
         let mut came = Came::default();
         let raft = self.engine.raft();
+        if raft.term() > read.term || self.delays_reads {
+            self.late_reads.insert(read.to, read);
+            return came;
+        }
         let is_in_log = |it: &Entry| raft.term_at(it.position.index) == Some(it.position.term);
-        if !read.entries.iter().all(is_in_log) {
-            came.noted = Some("a log changed while it was read");
+        if raft.state() == State::Leader && !read.entries.iter().all(is_in_log) {
+            came.noted = Some("a leader got entries that its log had dropped meanwhile");
         }
-        if raft.term() > read.term || self.is_late_for.take_if(|to| *to == read.to).is_some() {
-            self.late_read = Some(read);
-        } else {
-            let fetched = Input::Fetched(read.to, read.entries);
-            self.give(EngineInput::Raft(fetched));
-        }
+        self.give(EngineInput::Raft(Input::Fetched(read.to, read.entries)));
         came
     }
 
-    /// Ends the late read if the same is read again. Returns for whom a leader reads entries that are not committed.
-    fn begin_reads(&mut self, work: &[FileWork]) -> Option<ReplicaId> {
-        let fetches = work.iter().filter_map(|work| match work {
-            FileWork::Fetch(fetch) => Some(fetch),
-            FileWork::Piece(..) => None,
-        });
-        let mut reads_uncommitted = None;
-        for fetch in fetches {
-            let is_same = |read: &mut Read| (read.to, read.first) == (fetch.to, fetch.first);
-            if let Some(read) = self.late_read.take_if(is_same) {
-                let fetched = Input::Fetched(read.to, read.entries);
-                self.give(EngineInput::Raft(fetched));
+    /// Ends each late read if the same is read again. Returns a situation to count.
+    fn end_late_reads(&mut self, work: &[FileWork]) -> Option<&'static str> {
+        let mut reached = None;
+        for work in work {
+            let FileWork::Fetch(fetch) = work else {
+                continue;
+            };
+            let late = self.late_reads.get(&fetch.to);
+            if self.delays_reads || late.is_none_or(|read| read.first != fetch.first) {
+                continue;
             }
-            let raft = self.engine.raft();
-            if raft.state() == State::Leader && fetch.last > raft.committed() {
-                reads_uncommitted = Some(fetch.to);
+            let read = self.late_reads.remove(&fetch.to).expect("looked at above");
+            let is_replaced = |it: &Entry| {
+                let term = self.engine.raft().term_at(it.position.index);
+                term.is_some_and(|term| term != it.position.term)
+            };
+            if read.entries.iter().any(is_replaced) {
+                reached = Some(Fault::LateRead.name());
             }
+            self.give(EngineInput::Raft(Input::Fetched(read.to, read.entries)));
         }
-        reads_uncommitted
+        reached
     }
 
     fn run_store(&mut self, work: FileWork) -> Came {
@@ -448,6 +448,7 @@ impl<M: StateMachine> Replica<M> {
         Ok(Came {
             messages: Vec::from_iter(outcome.acknowledgement.map(|reply| *reply)),
             noted,
+            reached: self.is_full.then_some("a write waited for room"),
             ..Came::default()
         })
     }

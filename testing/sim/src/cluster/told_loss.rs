@@ -53,7 +53,6 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             return Ok(());
         }
         self.repair(second);
-        self.reach("a loss was remembered under the next leader");
         let until = self.now + 5 * SECOND;
         while self.now < until {
             self.pass(20 * MILLI)?;
@@ -64,6 +63,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
                 format!("{leads:?} leads, and only {first} has all that is committed")
             })?;
         }
+        self.reach("a loss was remembered under the next leader");
         Ok(())
     }
 

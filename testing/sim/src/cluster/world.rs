@@ -71,8 +71,8 @@ pub(super) enum Due {
     /// A replica stops in order, unless it has already stopped since this start.
     Stop(u64, u64),
     Operate,
-    /// The leader is asked to transfer leadership to this replica.
-    LeadAgain(u64),
+    /// A leader that was paused during a round of read confirmation goes on.
+    EndOfPause(u64),
     /// Each leader does what its server has to do.
     Attend,
     /// The copy of a directory does what is due.
@@ -255,7 +255,7 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
             self.reach("clocks ran at different speeds");
         }
         if self.leases.is_some() {
-            self.reach("reads relied on clocks");
+            self.reach("reads were allowed to rely on clocks");
         }
         for id in self.seats.keys().copied().collect::<Vec<_>>() {
             self.start(id);
@@ -281,6 +281,10 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         self.lose_the_leader()?;
         self.settle()?;
         self.renew_while_one_is_away()?;
+        self.settle()?;
+        self.replace_what_is_read()?;
+        self.settle()?;
+        self.read_with_half_a_quorum()?;
         self.settle()?;
         self.hang_a_disk()?;
         self.start_rotten_again();
@@ -356,7 +360,7 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
             Due::Repair(id) => self.repair(id),
             Due::Stop(id, start) => self.stop(id, start),
             Due::Operate => self.operate(),
-            Due::LeadAgain(id) => self.lead_again(id),
+            Due::EndOfPause(id) => self.end_of_pause(id),
             Due::Attend => self.attend(),
             Due::Twin => self.run_twin(),
             Due::TearChange(leader) => self.tear_change(leader),
@@ -615,9 +619,6 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         self.schedule(id);
         let counted = came.noted.into_iter().chain(came.reached);
         counted.for_each(|what| self.reach(what));
-        if let Some(follower) = came.reads_uncommitted {
-            self.delay_read(id, follower.0);
-        }
         if came.begins_snapshot {
             let after = self.random.between(MILLI, 100 * MILLI);
             self.at(after, Due::Interrupt(id));

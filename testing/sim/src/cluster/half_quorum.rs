@@ -1,0 +1,84 @@
+//! A leader in a joint membership hears a majority of the new voters, while the old voters elect another leader. It must not
+//! answer reads (rules 5 and 8).
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use little_raft::engine::EngineInput;
+use little_raft::members::Role;
+use little_raft::{ReplicaId, StateMachine, Timing};
+use little_raft_core::{Change, Input};
+
+use super::fault::Fault;
+use super::world::World;
+use crate::clock::SECOND;
+use crate::report::Violation;
+
+/// The leader's own timing meanwhile. With that of the others, it nearly always steps down before they have elected another one.
+const PATIENT: Timing = Timing {
+    heartbeat: Duration::from_millis(50),
+    election: Duration::from_millis(600),
+};
+
+impl<M: StateMachine<Response: Debug>> World<'_, M> {
+    /// ```text
+    ///   leader, new    are a majority of the new voters
+    ///   old, third     are a majority of the old voters, and never hear that `new` takes the place of `old`
+    /// ```
+    pub(super) fn read_with_half_a_quorum(&mut self) -> Result<(), Violation> {
+        let is_allowed = self.faults.allows(Fault::TornChange) && !self.may_lose_contact();
+        let mut others = self.members();
+        let may_lead = |id: &u64| self.checks.members().may_lead(ReplicaId(*id));
+        let are_three = others.len() == 3 && others.iter().all(may_lead);
+        let Some(leader) = self.leader().filter(|_| is_allowed && are_three) else {
+            return Ok(());
+        };
+        // The last steps of a run need groups that have their initial members, too.
+        if self.random.chance(500) {
+            return Ok(());
+        }
+        others.retain(|id| *id != leader);
+        let new = self.begin_replacement(leader, others[0]);
+        if self.step_until(|world| world.is_promoting(leader, new))? {
+            self.say(format!("{leader} and {new} are parted from {others:?}"));
+            self.part(&BTreeSet::from([leader, new]), SECOND);
+            self.lose_what_is_cut();
+            self.read_once_replaced(leader)?;
+        }
+        self.repair_all();
+        Ok(())
+    }
+
+    /// Returns the replica that is to take the place of `old`.
+    fn begin_replacement(&mut self, leader: u64, old: u64) -> u64 {
+        let new = self.newcomer(false);
+        let mut change = self.joining(new);
+        if let Change::Add(member) = &mut change {
+            member.replaces = Some(ReplicaId(old));
+        }
+        self.propose_change(leader, vec![change], None);
+        new
+    }
+
+    fn is_promoting(&self, leader: u64, new: u64) -> bool {
+        let running = self.seats[&leader].running.as_ref();
+        let member = running.and_then(|it| it.membership().member(ReplicaId(new)));
+        member.is_some_and(|it| it.next_role == Some(Role::Voter))
+    }
+
+    fn read_once_replaced(&mut self, leader: u64) -> Result<(), Violation> {
+        self.give(leader, EngineInput::Raft(Input::SetTiming(PATIENT)));
+        self.step_until(|world| world.is_replaced(leader) || !world.says_to_lead(leader))?;
+        // Clients learn with the next step what is committed.
+        self.step()?;
+        if self.is_replaced(leader) {
+            let read = self.clients.read_newest();
+            self.give(leader, read);
+            self.step_until(|world| !world.says_to_lead(leader))?;
+            self.reach("a replaced leader of a joint membership was asked to read");
+        }
+        self.give(leader, EngineInput::Raft(Input::SetTiming(self.timing)));
+        Ok(())
+    }
+}
