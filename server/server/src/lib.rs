@@ -19,5 +19,5 @@ pub mod skip;
 mod status;
 pub mod store;
 mod views;
-mod watch;
+pub mod watch;
 mod work;

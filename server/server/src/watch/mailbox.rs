@@ -53,6 +53,7 @@ impl Due {
 }
 
 impl Mailbox {
+    /// Creates an empty mailbox for the stream with this number.
     pub fn new(stream: u64) -> Self {
         Self {
             stream,

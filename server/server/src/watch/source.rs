@@ -35,6 +35,7 @@ pub struct Source {
 pub type WatchMemoryPermit = Option<OwnedSemaphorePermit>;
 
 impl Source {
+    /// Creates a source of the events of this store.
     pub fn new(reader: Reader) -> Self {
         Self {
             reader,

@@ -1,38 +1,54 @@
 //! The store in whole simulated replicas with faulty disks: power fails during writes, flushes fail, and disks fill up.
 //! Acknowledged writes are kept. Stores at the same entry have the same history, and stores at the same revision have
-//! the same content. Leaders end the leases whose time is over, and none before.
+//! the same content. Leaders end the leases whose time is over, and none before. Each command ends as in a small model, by the
+//! rights at its place in the log, and watchers hear the events of that model.
 #![allow(missing_docs)]
+
+mod commands;
+mod known;
+mod model;
+mod watchers;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read};
+use std::mem;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use little_raft::Position;
 use little_raft::error::ProposeError;
 use little_raft::state_machine::LibraryState;
 use little_raft::{Entry, StateMachine};
-use little_raft_api::etcdserverpb::{
-    AuthRoleAddRequest, AuthUserAddRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest,
-    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
-};
+use little_raft_server::command::Command;
 use little_raft_server::command::command::Kind;
-use little_raft_server::command::{Command, RaiseRevision};
 use little_raft_server::serve::lessor::Lessor;
-use little_raft_server::store::{Applied, Reader, Refusal, Store, StoreView, encode};
+use little_raft_server::store::{Applied, AuthRefusal, Reader, Refusal, Store, StoreView, encode};
 use little_raft_sim::{Chance, Duties, Passed, SimDisk, Simulation};
 use little_raft_wal::{Disk, DiskFile};
 use prost::Message;
+
+use crate::known::Known;
+use crate::model::{Model, Outcome};
+use crate::watchers::Watchers;
 
 const PATH: &str = "machine/store";
 const HALF_MADE: &str = "machine/store.new";
 /// The number of commits per flush. The store's thread would flush every two seconds, and about as many commits fall
 /// into that time.
 const COMMITS_PER_FLUSH: u64 = 30;
-const TTL: i64 = 3;
+/// The usual number of seeds.
+const SEEDS: u64 = 5;
+/// The situations that the seeds must reach together.
+const SITUATIONS: [&str; 6] = [
+    "a permission allowed a command",
+    "a command was denied",
+    "a caller's rights were old or none",
+    "a watcher heard an event",
+    "a watcher heard an event of a snapshot",
+    "a watcher's next events were compacted",
+];
 /// The clock of a new leader may be behind, by as much as a message was late.
 const TTL_LEAST: Duration = Duration::from_secs(1);
 
@@ -70,21 +86,6 @@ impl redb::StorageBackend for File {
     }
 }
 
-/// The hash of all that the store has on its disk, for each digest. The first store with a digest sets the hash, and later ones
-/// must match. The simulator compares the digests.
-#[derive(Clone, Default)]
-struct Known(Arc<Mutex<BTreeMap<Option<u64>, u32>>>);
-
-impl Known {
-    fn compare(&self, store: &Store) {
-        let digest = store.digest();
-        let hash = store.reader().hash().expect("nothing rots");
-        let mut known = self.0.lock().expect("nobody panics with it");
-        let first = *known.entry(digest).or_insert(hash);
-        assert_eq!(first, hash, "two stores differ with the digest {digest:?}");
-    }
-}
-
 fn store_in(disk: &SimDisk, path: &'static str, file: Arc<dyn DiskFile>) -> io::Result<Store> {
     let disk = disk.clone();
     Store::on(Path::new(path), File { path, disk, file }).map_err(io::Error::other)
@@ -94,7 +95,10 @@ fn store_in(disk: &SimDisk, path: &'static str, file: Arc<dyn DiskFile>) -> io::
 struct Simulated {
     store: Store,
     known: Known,
+    watchers: Watchers,
     commits: u64,
+    /// Whether the next commit is that of a snapshot.
+    is_restored: bool,
     /// When leases were granted, as far as that was seen.
     granted: BTreeMap<i64, u64>,
 }
@@ -116,12 +120,55 @@ impl Simulated {
             }
         };
         known.compare(&store);
+        // Clients know this state now, and none of an earlier run of the seed.
+        known.model(&store);
         Ok(Self {
+            watchers: Watchers::new(store.reader(), known.clone())?,
             store,
             known,
             commits: 0,
+            is_restored: false,
             granted: BTreeMap::new(),
         })
+    }
+
+    /// Applies a command to the store and to its model. It must end alike in both.
+    fn apply_to_both(&mut self, entry: Entry<'_>, command: Command) -> Result<Applied, Refusal> {
+        let (mut model, digest) = (Model::clone(&self.known.model(&self.store)), self.digest());
+        let (position, applied) = (entry.position, self.store.apply(entry));
+        let (caller, kind) = (
+            command.caller.unwrap_or_default(),
+            command.kind.expect("it has one"),
+        );
+        // The model knows neither compactions nor the times of leases.
+        let is_beyond_model = match kind {
+            Kind::Compact(_) => true,
+            Kind::ExpireLease(_) => self.digest() == digest,
+            _ => false,
+        };
+        let outcome = match &applied {
+            Err(Refusal::Corrupt) => return applied,
+            _ if is_beyond_model => return applied,
+            Ok(_) => Outcome::Done,
+            Err(Refusal::Auth(AuthRefusal::NoUser | AuthRefusal::OldRevision)) => Outcome::Unknown,
+            Err(Refusal::Auth(AuthRefusal::Denied)) => Outcome::Denied,
+            Err(_) => Outcome::Failed,
+        };
+        let needs_permission = model.rights.are_enabled
+            && !model.rights.is_root(&caller.user)
+            && matches!(kind, Kind::Put(_) | Kind::DeleteRange(_));
+        let expected = model.apply(&caller, kind.clone());
+        assert_eq!(outcome, expected, "{kind:?} of {caller:?} at {position}");
+        match outcome {
+            Outcome::Done if needs_permission => {
+                self.known.count("a permission allowed a command", 1)
+            }
+            Outcome::Denied => self.known.count("a command was denied", 1),
+            Outcome::Unknown => self.known.count("a caller's rights were old or none", 1),
+            Outcome::Done | Outcome::Failed => {}
+        }
+        self.known.note(&self.store, model);
+        applied
     }
 }
 
@@ -131,9 +178,9 @@ impl StateMachine for Simulated {
 
     fn apply(&mut self, entry: Entry<'_>) -> Self::Response {
         let time = entry.time;
-        let command = Command::decode(entry.command.clone());
-        let applied = self.store.apply(entry)?;
-        match command.expect("it was applied").kind {
+        let command = Command::decode(entry.command.clone()).expect("it was encoded");
+        let applied = self.apply_to_both(entry, command.clone())?;
+        match command.kind {
             Some(Kind::LeaseGrant(granted)) => drop(self.granted.insert(granted.id, time)),
             Some(Kind::LeaseRevoke(revoked)) => drop(self.granted.remove(&revoked.id)),
             // Otherwise it was about an earlier lease with this id.
@@ -156,6 +203,7 @@ impl StateMachine for Simulated {
     }
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         self.granted.clear();
+        self.is_restored = true;
         self.store.restore(snapshot)
     }
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
@@ -165,50 +213,17 @@ impl StateMachine for Simulated {
             self.store.flush().map_err(io::Error::other)?;
             self.known.compare(&self.store);
         }
-        Ok(())
+        let (model, is_restored) = (
+            self.known.model(&self.store),
+            mem::take(&mut self.is_restored),
+        );
+        self.watchers.listen(self.commits, &model, is_restored)
     }
     fn durable(&self) -> Option<(Position, LibraryState)> {
         self.store.durable()
     }
     fn digest(&self) -> Option<u64> {
         self.store.digest()
-    }
-}
-
-fn command(chance: &mut Chance<'_>) -> Vec<u8> {
-    let key = vec![b'a' + chance.below(20) as u8];
-    let kind = match chance.below(20) {
-        0 => Kind::Compact(CompactionRequest {
-            revision: chance.below(500) as i64,
-            physical: false,
-        }),
-        1 => Kind::RaiseRevision(RaiseRevision {
-            by: chance.below(100),
-        }),
-        2..=4 => Kind::DeleteRange(DeleteRangeRequest {
-            range_end: vec![key[0] + chance.below(3) as u8].into(),
-            key: key.into(),
-            prev_kv: true,
-        }),
-        5..=7 => lease_command(chance),
-        8 => user_command(chance),
-        _ => Kind::Put(PutRequest {
-            // Some of them exist.
-            lease: chance.below(5) as i64,
-            value: Bytes::from(vec![chance.below(256) as u8; chance.below(200) as usize]),
-            key: key.into(),
-            prev_kv: true,
-            ..PutRequest::default()
-        }),
-    };
-    encode(kind).to_vec()
-}
-
-fn lease_command(chance: &mut Chance<'_>) -> Kind {
-    let id = 1 + chance.below(4) as i64;
-    match chance.below(8) {
-        0 => Kind::LeaseRevoke(LeaseRevokeRequest { id }),
-        _ => Kind::LeaseGrant(LeaseGrantRequest { ttl: TTL, id }),
     }
 }
 
@@ -242,22 +257,6 @@ impl Duties for Leases {
     }
 }
 
-fn user_command(chance: &mut Chance<'_>) -> Kind {
-    let name = ["ann", "bob"][chance.below(2) as usize].to_owned();
-    match chance.below(4) {
-        0 => Kind::AddRole(AuthRoleAddRequest { name: "r".into() }),
-        1 => Kind::DeleteUser(AuthUserDeleteRequest { name }),
-        2 => Kind::GrantRole(AuthUserGrantRoleRequest {
-            user: name,
-            role: "r".into(),
-        }),
-        _ => Kind::AddUser(AuthUserAddRequest {
-            name,
-            ..AuthUserAddRequest::default()
-        }),
-    }
-}
-
 fn run(seed: u64) -> Passed {
     let known = Known::default();
     let open = |disk: &SimDisk| Simulated::open(disk, known.clone());
@@ -268,9 +267,12 @@ fn run(seed: u64) -> Passed {
             lessor: None,
         })
     };
+    let command = |chance: &mut Chance<'_>| commands::command(chance, &known.last());
     let mut simulation = Simulation::durable(open, command).with_duties(leases);
     let passed = simulation.run_all(seed..=seed);
-    passed.unwrap_or_else(|failed| panic!("{failed}"))
+    let mut passed = passed.unwrap_or_else(|failed| panic!("{failed}"));
+    passed.reached.extend(known.counts());
+    passed
 }
 
 /// `LITTLE_RAFT_SEEDS` is the number of seeds, and `LITTLE_RAFT_SEED` is the first one.
@@ -279,11 +281,19 @@ fn stores_on_disks_that_lie_lose_nothing_and_agree() {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let first = number("LITTLE_RAFT_SEED").unwrap_or(1);
     let mut all = Passed::default();
-    for seed in first..first + number("LITTLE_RAFT_SEEDS").unwrap_or(5) {
+    for seed in first..first + number("LITTLE_RAFT_SEEDS").unwrap_or(SEEDS) {
         all.add(&run(seed));
     }
     println!("{all:?}");
     assert!(all.applied > 100 * all.seeds, "{all:?}");
+    // Fewer seeds are run only to repeat a failure.
+    for situation in SITUATIONS.into_iter().filter(|_| all.seeds >= SEEDS) {
+        let count = all.reached.get(situation);
+        assert!(
+            count.is_some_and(|it| *it > 0),
+            "never reached: {situation}"
+        );
+    }
 }
 
 #[test]

@@ -1,0 +1,122 @@
+//! The commands of clients.
+
+use bytes::Bytes;
+use little_raft_api::authpb::Permission;
+use little_raft_api::etcdserverpb::{
+    AuthDisableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest,
+    AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserDeleteRequest,
+    AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, CompactionRequest, DeleteRangeRequest,
+    LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
+};
+use little_raft_server::command::command::Kind;
+use little_raft_server::command::{Caller, EnableAuth, RaiseRevision};
+use little_raft_server::store::encode_for;
+use little_raft_sim::Chance;
+
+use crate::model::Model;
+
+const TTL: i64 = 3;
+
+/// Draws a command. Its proposer knows the state `seen`, which may be an old one when the command is applied.
+pub fn command(chance: &mut Chance<'_>, seen: &Model) -> Vec<u8> {
+    let key = vec![b'a' + chance.below(20) as u8];
+    let mut user = pick(
+        chance,
+        &["root", "root", "root", "ann", "ann", "bob", "bob", ""],
+    );
+    let kind = match chance.below(50) {
+        0..=1 => Kind::Compact(CompactionRequest {
+            revision: seen.revision() + 2 - chance.below(30) as i64,
+            physical: false,
+        }),
+        2 => Kind::RaiseRevision(RaiseRevision {
+            by: chance.below(100),
+        }),
+        3..=8 => Kind::DeleteRange(DeleteRangeRequest {
+            range_end: vec![key[0] + chance.below(3) as u8].into(),
+            key: key.into(),
+            prev_kv: true,
+        }),
+        9..=14 => lease_command(chance),
+        15..=21 if !seen.rights.are_enabled => step_to_rights(chance),
+        // Most of these come while rights don't count: each change makes the callers of all waiting commands unknown.
+        22..=44 if !seen.rights.are_enabled => rights_command(chance),
+        15..=18 => {
+            user = pick(chance, &["root", "root", "root", &user]);
+            rights_command(chance)
+        }
+        _ => Kind::Put(PutRequest {
+            // Some of them exist.
+            lease: chance.below(8).saturating_sub(3) as i64,
+            value: Bytes::from(vec![chance.below(256) as u8; chance.below(200) as usize]),
+            key: key.into(),
+            prev_kv: true,
+            ..PutRequest::default()
+        }),
+    };
+    let caller = Caller {
+        user,
+        auth_revision: seen.rights.revision,
+    };
+    encode_for(Some(caller), kind).to_vec()
+}
+
+fn pick(chance: &mut Chance<'_>, names: &[&str]) -> String {
+    names[chance.below(names.len() as u64) as usize].to_owned()
+}
+
+fn lease_command(chance: &mut Chance<'_>) -> Kind {
+    let id = 1 + chance.below(4) as i64;
+    match chance.below(8) {
+        0 => Kind::LeaseRevoke(LeaseRevokeRequest { id }),
+        _ => Kind::LeaseGrant(LeaseGrantRequest { ttl: TTL, id }),
+    }
+}
+
+/// Draws one of the three commands after which rights count.
+fn step_to_rights(chance: &mut Chance<'_>) -> Kind {
+    match chance.below(3) {
+        0 => add_user("root".into()),
+        1 => Kind::GrantRole(AuthUserGrantRoleRequest {
+            user: "root".into(),
+            role: "root".into(),
+        }),
+        _ => Kind::EnableAuth(EnableAuth::default()),
+    }
+}
+
+fn add_user(name: String) -> Kind {
+    Kind::AddUser(AuthUserAddRequest {
+        name,
+        ..AuthUserAddRequest::default()
+    })
+}
+
+fn rights_command(chance: &mut Chance<'_>) -> Kind {
+    let (name, role) = (pick(chance, &["ann", "bob"]), pick(chance, &["r", "s"]));
+    let (key, range_end) = [("a", "k"), ("k", "z"), ("f", "p")][chance.below(3) as usize];
+    let (key, range_end) = (key.into(), range_end.into());
+    match chance.below(30) {
+        0 => Kind::DisableAuth(AuthDisableRequest::default()),
+        1 => Kind::DeleteUser(AuthUserDeleteRequest { name }),
+        2 => Kind::DeleteRole(AuthRoleDeleteRequest { role }),
+        3..=4 => Kind::RevokeRole(AuthUserRevokeRoleRequest { name, role }),
+        5..=6 => Kind::RevokePermission(AuthRoleRevokePermissionRequest {
+            role,
+            key,
+            range_end,
+        }),
+        7..=10 => add_user(name),
+        11..=14 => Kind::AddRole(AuthRoleAddRequest { name: role }),
+        15..=21 => Kind::GrantRole(AuthUserGrantRoleRequest { user: name, role }),
+        _ => Kind::GrantPermission(AuthRoleGrantPermissionRequest {
+            name: role,
+            perm: Some(Permission {
+                // Half of them allow both reads and writes.
+                perm_type: chance.below(4).min(2) as i32,
+                key,
+                range_end,
+            }),
+        }),
+    }
+}

@@ -1,0 +1,219 @@
+//! What the store should be after some commands: its keys, all events, and who may do what. It shares no code with the store. Each key
+//! is one letter.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use little_raft_api::authpb::permission::Type;
+use little_raft_api::etcdserverpb::PutRequest;
+use little_raft_api::mvccpb::event::EventType;
+use little_raft_api::mvccpb::{Event, KeyValue};
+use little_raft_server::command::Caller;
+use little_raft_server::command::command::Kind;
+
+/// How a command ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Done,
+    /// The caller is nobody, or was looked at before the last change of rights.
+    Unknown,
+    Denied,
+    /// The caller has the right, but the command can't be done.
+    Failed,
+}
+
+#[derive(Clone, Default)]
+pub struct Model {
+    /// How many revisions have followed the first.
+    raised: i64,
+    keys: BTreeMap<u8, KeyValue>,
+    leases: BTreeSet<i64>,
+    pub events: rpds::VectorSync<Event>,
+    pub rights: Rights,
+}
+
+#[derive(Clone, Default)]
+pub struct Rights {
+    pub are_enabled: bool,
+    pub revision: u64,
+    /// The roles of each user.
+    users: BTreeMap<String, BTreeSet<String>>,
+    /// The permissions of each role, by the first key and the end of their range.
+    roles: BTreeMap<String, BTreeMap<(u8, u8), Type>>,
+}
+
+impl Model {
+    pub fn revision(&self) -> i64 {
+        1 + self.raised
+    }
+
+    pub fn apply(&mut self, caller: &Caller, command: Kind) -> Outcome {
+        if let Some(refusal) = self.refusal(caller, &command) {
+            return refusal;
+        }
+        match self.execute(command) {
+            Some(()) => Outcome::Done,
+            None => Outcome::Failed,
+        }
+    }
+
+    fn refusal(&self, caller: &Caller, command: &Kind) -> Option<Outcome> {
+        let (rights, user) = (&self.rights, &caller.user);
+        let may_write = |key: u8| rights.allow(user, key, Type::Write);
+        let may_swap = |key: u8| may_write(key) && rights.allow(user, key, Type::Read);
+        let may_end = |lease| self.keys_of(lease).into_iter().all(may_write);
+        let is_allowed = match command {
+            Kind::Put(put) => may_swap(put.key[0]) && may_end(put.lease),
+            // An empty range needs the right to its first key.
+            Kind::DeleteRange(it) => {
+                may_swap(it.key[0]) && (it.key[0]..it.range_end[0]).all(may_swap)
+            }
+            Kind::LeaseRevoke(it) => rights.users.contains_key(user) && may_end(it.id),
+            Kind::Compact(_) | Kind::RaiseRevision(_) => return None,
+            Kind::LeaseGrant(_) | Kind::ExpireLease(_) => return None,
+            _ => rights.is_root(user),
+        };
+        if !rights.are_enabled {
+            None
+        } else if user.is_empty() || caller.auth_revision != rights.revision {
+            Some(Outcome::Unknown)
+        } else {
+            (!is_allowed).then_some(Outcome::Denied)
+        }
+    }
+
+    /// Returns `None` if the command can't be done.
+    fn execute(&mut self, command: Kind) -> Option<()> {
+        match command {
+            Kind::Put(put) => self.put(put)?,
+            Kind::DeleteRange(it) => self.delete(self.keys_in(it.key[0]..it.range_end[0])),
+            Kind::LeaseGrant(it) => self.leases.insert(it.id).then_some(())?,
+            Kind::LeaseRevoke(it) => self.end_lease(it.id)?,
+            Kind::ExpireLease(it) => self.end_lease(it.id)?,
+            Kind::RaiseRevision(it) => {
+                self.raised += it.by as i64;
+                // This ends all tokens.
+                self.rights.revision += 1_000_000 * u64::from(!self.rights.users.is_empty());
+            }
+            other => self.rights.manage(other)?,
+        }
+        Some(())
+    }
+
+    fn keys_in(&self, range: Range<u8>) -> Vec<u8> {
+        range.filter(|key| self.keys.contains_key(key)).collect()
+    }
+
+    fn keys_of(&self, lease: i64) -> Vec<u8> {
+        let bound = self
+            .keys
+            .iter()
+            .filter(|(_, kv)| lease != 0 && kv.lease == lease);
+        bound.map(|(key, _)| *key).collect()
+    }
+
+    fn put(&mut self, put: PutRequest) -> Option<()> {
+        (put.lease == 0 || self.leases.contains(&put.lease)).then_some(())?;
+        self.raised += 1;
+        let prev_kv = self.keys.get(&put.key[0]).cloned();
+        let kv = KeyValue {
+            key: put.key,
+            value: put.value,
+            lease: put.lease,
+            mod_revision: self.revision(),
+            create_revision: prev_kv
+                .as_ref()
+                .map_or(self.revision(), |it| it.create_revision),
+            version: prev_kv.as_ref().map_or(1, |it| it.version + 1),
+        };
+        self.keys.insert(kv.key[0], kv.clone());
+        self.note(EventType::Put, kv, prev_kv);
+        Some(())
+    }
+
+    fn delete(&mut self, keys: Vec<u8>) {
+        self.raised += i64::from(!keys.is_empty());
+        for key in keys {
+            let kv = KeyValue {
+                key: vec![key].into(),
+                mod_revision: self.revision(),
+                ..KeyValue::default()
+            };
+            let prev_kv = self.keys.remove(&key);
+            self.note(EventType::Delete, kv, prev_kv);
+        }
+    }
+
+    fn end_lease(&mut self, id: i64) -> Option<()> {
+        self.leases.take(&id)?;
+        self.delete(self.keys_of(id));
+        Some(())
+    }
+
+    fn note(&mut self, kind: EventType, kv: KeyValue, prev_kv: Option<KeyValue>) {
+        self.events.push_back_mut(Event {
+            r#type: kind.into(),
+            kv: Some(kv),
+            prev_kv,
+        });
+    }
+}
+
+impl Rights {
+    pub fn is_root(&self, user: &str) -> bool {
+        self.users.get(user).is_some_and(|it| it.contains("root"))
+    }
+
+    fn allow(&self, user: &str, key: u8, wanted: Type) -> bool {
+        let roles = self.users.get(user).into_iter().flatten();
+        let mut permissions = roles.filter_map(|role| self.roles.get(role)).flatten();
+        let allows = |(&(first, end), granted): (&(u8, u8), &Type)| {
+            (first..end).contains(&key) && [wanted, Type::Readwrite].contains(granted)
+        };
+        self.is_root(user) || permissions.any(allows)
+    }
+
+    /// Returns `None` if the command can't be done. No command takes anything from the user root.
+    fn manage(&mut self, command: Kind) -> Option<()> {
+        let mut is_counted = true;
+        match command {
+            Kind::EnableAuth(_) => {
+                self.is_root("root").then_some(())?;
+                (self.are_enabled, is_counted) = (true, false);
+            }
+            Kind::DisableAuth(_) => is_counted = std::mem::take(&mut self.are_enabled),
+            Kind::AddUser(it) => add(&mut self.users, it.name)?,
+            Kind::DeleteUser(it) => self.users.remove(&it.name).map(drop)?,
+            Kind::AddRole(it) => add(&mut self.roles, it.name)?,
+            Kind::DeleteRole(it) => {
+                self.roles.remove(&it.role)?;
+                for roles in self.users.values_mut() {
+                    roles.remove(&it.role);
+                }
+            }
+            Kind::GrantRole(it) => {
+                (it.role == "root" || self.roles.contains_key(&it.role)).then_some(())?;
+                is_counted = self.users.get_mut(&it.user)?.insert(it.role);
+            }
+            Kind::RevokeRole(it) => self.users.get_mut(&it.name)?.take(&it.role).map(drop)?,
+            Kind::GrantPermission(it) => {
+                let granted = it.perm?;
+                let range = (granted.key[0], granted.range_end[0]);
+                self.roles
+                    .get_mut(&it.name)?
+                    .insert(range, granted.perm_type());
+            }
+            Kind::RevokePermission(it) => {
+                let range = (it.key[0], it.range_end[0]);
+                self.roles.get_mut(&it.role)?.remove(&range)?;
+            }
+            other => unreachable!("the model doesn't know {other:?}"),
+        }
+        self.revision += u64::from(is_counted);
+        Some(())
+    }
+}
+
+fn add<T: Default>(all: &mut BTreeMap<String, T>, name: String) -> Option<()> {
+    (!all.contains_key(&name)).then(|| drop(all.insert(name, T::default())))
+}
