@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use crate::types::PLAUSIBLE_MAX;
 use crate::{Membership, Position};
 
 /// The beginning of a replica's log: a snapshot covers all entries up to `position`.
@@ -30,13 +31,18 @@ impl Base {
         }
     }
 
+    /// Whether a real group can have a snapshot with this base. Check one that comes from outside.
+    pub fn is_plausible(&self) -> bool {
+        self.position.index < PLAUSIBLE_MAX && self.membership.is_plausible()
+    }
+
     /// The approximate number of bytes on the wire.
     pub(crate) fn bytes(&self) -> usize {
         64 * self.membership.members.len() + 16 * self.terms.len()
     }
 
     /// Returns the position at `index`, if it is covered and the terms reach back to it.
-    pub(crate) fn position_at(&self, index: u64) -> Option<Position> {
+    pub fn position_at(&self, index: u64) -> Option<Position> {
         let first_of_term = self.terms.iter().rfind(|first| first.index <= index)?;
         (index <= self.position.index).then_some(Position::new(index, first_of_term.term))
     }

@@ -11,7 +11,6 @@ use core::iter;
 use crate::message::{Body, InstallSnapshot};
 use crate::progress::{Progress, ProgressState};
 use crate::raft::{Common, Raft, ServerState};
-use crate::types::PLAUSIBLE_MAX;
 use crate::{Base, Message, Position, ReplicaId};
 
 impl Raft {
@@ -53,7 +52,7 @@ impl Raft {
     /// Whether a snapshot with this base is possible, and newer than what is committed here.
     fn may_install(&mut self, base: &Base) -> bool {
         let (Position { index, term }, common) = (base.position, &self.common);
-        if index >= PLAUSIBLE_MAX || !base.membership.is_plausible() || term > common.term {
+        if !base.is_plausible() || term > common.term {
             return false;
         }
         // If the newest committed entry is the same, all before it are (Raft, section 5.3: log matching).

@@ -436,6 +436,9 @@ pub enum StopReason {
     /// Its log or a snapshot is not what was written. It can [heal](crate::heal).
     #[error("{0}")]
     Damaged(Arc<str>),
+    /// Its newest snapshot is not what was written, and its log is whole. It can [heal](crate::heal), and keeps its vote.
+    #[error("{0}")]
+    DamagedSnapshot(Arc<str>),
     /// The state machine reported an error.
     #[error("its state machine failed: {0}")]
     Machine(Arc<str>),

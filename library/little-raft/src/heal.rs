@@ -2,11 +2,13 @@
 //!
 //! - An **empty** member asks its leader to renew it (`core/src/standing/renewal.rs`). A mark beside its data directory tells that it is no
 //!   new member, so it never begins a group without the others (`heal/mark.rs`).
-//! - A member that finds **damage at its start** asks the group to go on without its data. Only after the commit does it move that data aside.
-//!   It then starts empty (`heal/repair.rs`).
+//! - A member that finds **a damaged log** at its start asks the group to go on without its data. Only after the commit does it move that
+//!   data aside. It then starts empty (`heal/repair.rs`).
+//! - A member that finds **a damaged state or snapshot** keeps its log and its vote. It fetches a snapshot from any other member, and needs no
+//!   majority for that (`heal/fetch.rs`).
 //! - A member that finds **damage while it runs** stops. It also looks for damage once a week (`runtime/scrub.rs`).
 //!
-//! The first two need nothing from you. For the third, start the replica again:
+//! The first three need nothing from you. For the last, start the replica again:
 //!
 //! ```no_run
 //! # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -28,8 +30,11 @@
 //! ```
 
 mod error;
+#[cfg(all(feature = "wal", feature = "net"))]
+mod fetch;
 pub(crate) mod keeper;
 pub(crate) mod mark;
+#[cfg(all(feature = "wal", feature = "net"))]
 mod peers;
 #[cfg(all(feature = "wal", feature = "net"))]
 mod repair;
@@ -127,13 +132,25 @@ impl Healing {
     }
 }
 
+/// Without the built-in storage and network, a member that doesn't run can't ask the others.
+#[cfg(not(all(feature = "wal", feature = "net")))]
+impl Healing {
+    pub(crate) fn is_group_up(&self, _: &mark::Mark) -> bool {
+        false
+    }
+
+    pub(crate) fn can_be_spared(&self, _: &mark::Mark) -> bool {
+        false
+    }
+}
+
 /// The damage that a member has found, with its description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Damage {
-    /// The log or a snapshot is not what was written. A durable state machine keeps its state.
+    /// The log is not what was written. A durable state machine keeps its state.
     Log(String),
-    /// The files of a durable state machine are not what was written.
+    /// A snapshot or the files of a durable state machine are not what was written. The member keeps its log and its vote.
     State(String),
     /// The state is not that of a majority. The old data stays after the repair: it shows why they differed.
     Differs(String),
@@ -144,6 +161,7 @@ impl Damage {
     pub fn of(reason: &StopReason) -> Option<Self> {
         match reason {
             StopReason::Damaged(text) => Some(Self::Log(text.to_string())),
+            StopReason::DamagedSnapshot(text) => Some(Self::State(text.to_string())),
             StopReason::Diverged { .. } => Some(Self::Differs(reason.to_string())),
             _ => None,
         }
@@ -152,10 +170,10 @@ impl Damage {
     /// Returns the damage for which a replica has not started.
     pub fn of_start(error: &StartError) -> Option<Self> {
         match error {
-            StartError::Storage(StorageError::Damaged(_)) | StartError::Damaged(_) => {
-                Some(Self::Log(error.to_string()))
+            StartError::Storage(StorageError::Damaged(_)) => Some(Self::Log(error.to_string())),
+            StartError::Damaged(_) | StartError::DamagedState(_) => {
+                Some(Self::State(error.to_string()))
             }
-            StartError::DamagedState(_) => Some(Self::State(error.to_string())),
             _ => None,
         }
     }

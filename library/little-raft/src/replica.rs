@@ -545,10 +545,10 @@ impl<M: StateMachine> Replica<M> {
         self.handle.runtime.answer_callers(answer);
     }
 
-    /// The version of its state machine, as its user has named it.
+    /// The parts that its threads share.
     #[cfg(feature = "net")]
-    pub(crate) fn version(&self) -> &str {
-        &self.handle.runtime.version
+    pub(crate) fn runtime(&self) -> &Arc<Runtime<M>> {
+        &self.handle.runtime
     }
 
     pub(crate) fn new(

@@ -1,6 +1,7 @@
 //! The trait that a user implements: the state machine to replicate.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 pub use little_raft_core::Question;
@@ -86,6 +87,12 @@ pub trait StateMachine: Send + 'static {
     ///
     /// The writes of a killed process may be in the system's memory only: flush the file when you open it, and its name, too.
     fn durable(&self) -> Option<(Position, LibraryState)> {
+        None
+    }
+
+    /// For durable machines with much data: takes the snapshots of other replicas while they arrive, so that they are written only
+    /// once. Without it, a snapshot is saved first, and then [restored](Self::restore).
+    fn stager(&self) -> Option<Arc<dyn Stager>> {
         None
     }
 
@@ -259,6 +266,22 @@ impl Snapshot for Vec<u8> {
     fn write_to(&mut self, out: &mut dyn io::Write) -> io::Result<()> {
         out.write_all(self)
     }
+}
+
+/// Writes a snapshot that arrives in the form in which a durable machine keeps its state, beside the present state.
+///
+/// Unlike a saved snapshot, a staged one begins anew if the replica is restarted while it arrives.
+pub trait Stager: Send + Sync + 'static {
+    /// Reads what [`Snapshot::write_to`] wrote at `position`, stores it durably, and returns a short name for it. It runs on a thread
+    /// of its own, for one snapshot at a time, and must not change the machine's state.
+    ///
+    /// [`StateMachine::restore`] later gets that name in place of the snapshot, perhaps after a restart. If the data is gone or damaged
+    /// by then, it must change nothing, and fail with [`io::ErrorKind::NotFound`]. The replica may also catch up in another way. So
+    /// remove the data once the machine is [committed](StateMachine::commit) at `position` or later.
+    ///
+    /// # Errors
+    /// The errors of `snapshot`, and your own. Leave nothing behind then. The replica goes on, and the snapshot is sent again.
+    fn stage(&self, position: Position, snapshot: &mut dyn io::Read) -> io::Result<Vec<u8>>;
 }
 
 /// The library's own state at a point of the log: the members, and the responses kept for sessions. A durable machine stores it

@@ -12,6 +12,7 @@ use common::{Bound, outcome, timing, until};
 use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::MemoryStorage;
 use little_raft::error::{StopReason, StorageError};
+use little_raft::event::{Campaign, Event, RaftEvent};
 use little_raft::status::State;
 use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
 use little_raft::{Bytes, Entry, Replica, StateMachine, Storage};
@@ -47,6 +48,8 @@ impl StateMachine for Sum {
 struct Group {
     replicas: Vec<Replica<Sum>>,
     states: Vec<Arc<AtomicU64>>,
+    /// How often a leader has told another replica to take over.
+    transfers: Arc<AtomicU64>,
     _bound: Bound,
 }
 
@@ -65,18 +68,27 @@ impl Group {
     ) -> Self {
         let hub = MemoryCluster::new();
         let states: Vec<Arc<AtomicU64>> = (0..count).map(|_| Arc::default()).collect();
+        let transfers = Arc::<AtomicU64>::default();
         let replicas = (1..=count).zip(&states).map(|(id, state)| {
+            let transfers = transfers.clone();
+            let hear = move |event: &Event| {
+                if let Event::Raft(RaftEvent::Campaigns(Campaign::Transfer(_))) = event {
+                    transfers.fetch_add(1, Ordering::SeqCst);
+                }
+            };
             let builder = Replica::<Sum>::builder(id)
                 .members((1..=count).map(|id| (id, "")))
                 .timing(timing())
                 .storage(storage(MemoryStorage::new()))
                 .cluster(hub.link(id))
+                .observer(hear)
                 .digest_interval(interval);
             builder.start(Sum(state.clone())).expect("it starts")
         });
         Self {
             replicas: replicas.collect(),
             states,
+            transfers,
             _bound: Bound::new(),
         }
     }
@@ -113,6 +125,7 @@ impl Group {
 fn a_flipped_bit_ends_its_replica(is_the_leaders: bool) {
     let group = Group::new(3);
     let leader = group.leader();
+    let term = group.replicas[leader].status().term;
     let answer = group.replicas[leader].propose(Bytes::from_static(b"three"));
     assert_eq!(outcome(answer), Ok(5));
     (0..3).for_each(|at| _ = group.compare(at));
@@ -130,6 +143,11 @@ fn a_flipped_bit_ends_its_replica(is_the_leaders: bool) {
             .to_string()
             .contains("not the same as that of a majority")
     );
+    // A leader hands over before it stops, unless an election has come in between.
+    if is_the_leaders && group.replicas[damaged].status().term == term {
+        let has_handed_over = || group.transfers.load(Ordering::SeqCst) > 0;
+        until("a successor", || has_handed_over().then_some(()));
+    }
     // The other replicas are undamaged and continue.
     let other = (damaged + 1) % 3;
     until("another leader, if it was the leader's", || {

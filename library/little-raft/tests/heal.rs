@@ -4,7 +4,9 @@
 mod common;
 
 use std::fs;
-use std::path::PathBuf;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,7 +23,7 @@ const FIRST: &str = "the first command";
 struct Group {
     replicas: Vec<Option<Replica<Journal>>>,
     members: Vec<(u64, String)>,
-    /// What all replicas have told.
+    /// The warnings and the repairs of all replicas, as text.
     told: Arc<Mutex<Vec<String>>>,
     adjust: fn(Healing) -> Healing,
     dir: Dir,
@@ -95,18 +97,28 @@ impl Group {
         let files = fs::read_dir(self.data(id)).expect("it is there").flatten();
         let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
         let first = files.map(|it| it.path()).filter(is_segment).min();
-        let path = first.expect("it has a log");
-        let bytes = fs::read(&path).expect("it is read");
-        let at = bytes
-            .windows(FIRST.len())
-            .position(|it| it == FIRST.as_bytes());
-        let at = at.expect("it has the command");
-        let file = fs::File::options()
-            .write(true)
-            .open(path)
-            .expect("it opens");
-        std::os::unix::fs::FileExt::write_all_at(&file, &[bytes[at] ^ 1], at as u64)
-            .expect("it is written");
+        flip_a_bit(&first.expect("it has a log"));
+    }
+
+    fn snapshots(&self, id: u64) -> Vec<PathBuf> {
+        let files = fs::read_dir(self.data(id).join("snapshots")).expect("it is there");
+        let mut files: Vec<_> = files.flatten().map(|it| it.path()).collect();
+        files.sort();
+        files
+    }
+
+    /// Lets a replica take snapshots until its log no longer has the first commands.
+    fn compact(&self, id: u64) {
+        for _ in 0..3 {
+            self.propose(id, "one more");
+            outcome(self.at(id).take_snapshot()).expect("it is taken");
+        }
+        self.propose(id, "after the snapshots");
+    }
+
+    fn commands(&self, id: u64) -> Vec<String> {
+        let read = || outcome(self.at(id).read(|it| it.commands.clone()));
+        until("a read", || read().ok())
     }
 
     /// Waits until the replica has all commands and its mark, and all members vote with their own directories.
@@ -129,6 +141,19 @@ impl Group {
         let told = self.told.lock().expect("no panic");
         told.iter().any(|it| it.contains(text))
     }
+}
+
+/// Damages the first command in this file.
+fn flip_a_bit(path: &Path) {
+    let mut bytes = fs::read(path).expect("it is there");
+    let at = bytes
+        .windows(FIRST.len())
+        .position(|it| it == FIRST.as_bytes());
+    let at = at.expect("it has the command");
+    bytes[at] ^= 1;
+    let file = fs::File::options().write(true).open(path);
+    let written = file.and_then(|file| file.write_all_at(&bytes[at..=at], at as u64));
+    written.expect("it is written");
 }
 
 fn is_damage(started: Result<Replica<Journal>, StartError>) -> bool {
@@ -339,37 +364,130 @@ fn the_last_copy_is_not_given_up_for_a_second_group() {
 #[test]
 fn a_repair_leaves_no_state_of_an_older_snapshot_behind() {
     let mut group = Group::new("heal-snapshot");
-    let snapshots = group.data(3).join("snapshots");
-    let files = || -> Vec<PathBuf> {
-        let mut files: Vec<_> = fs::read_dir(&snapshots)
-            .expect("it is there")
-            .flatten()
-            .map(|it| it.path())
-            .collect();
-        files.sort();
-        files
-    };
-    let mut oldest = None;
-    for _ in 0..4 {
-        group.propose(3, "one more");
-        outcome(group.at(3).take_snapshot()).expect("it is taken");
-        let first = files().remove(0);
-        oldest.get_or_insert_with(|| (first.clone(), fs::read(first).expect("it is there")));
-    }
-    group.propose(3, "the last");
-    let commands = |replica: &Replica<Journal>| {
-        until("a read", || {
-            outcome(replica.read(|it| it.commands.clone())).ok()
-        })
-    };
+    group.propose(3, "one more");
+    outcome(group.at(3).take_snapshot()).expect("it is taken");
+    let oldest = group.snapshots(3).remove(0);
+    let bytes = fs::read(&oldest).expect("it is there");
+    group.compact(3);
     group.stop(3);
-    files()
-        .iter()
-        .for_each(|it| fs::remove_file(it).expect("it is there"));
-    let (path, bytes) = oldest.expect("there was one");
-    fs::write(path, bytes).expect("it is written");
+    fs::remove_dir_all(group.data(3).join("snapshots")).expect("it is there");
+    fs::create_dir(group.data(3).join("snapshots")).expect("it is made");
+    fs::write(oldest, bytes).expect("it is written");
     group.start(3);
     group.await_whole(3);
     assert!(group.at(3).status().repair.is_some());
-    assert_eq!(commands(group.at(3)), commands(group.at(1)));
+    assert_eq!(group.commands(3), group.commands(1));
+}
+
+/// Only the damaged member has the newest entry, so the group has no leader until that one is back with its log and its vote.
+#[test]
+fn a_member_with_damaged_snapshots_keeps_its_vote_and_needs_no_majority() {
+    let mut group = Group::new("heal-state");
+    group.compact(3);
+    group.commands(1);
+    group.stop(1);
+    group.propose(3, "only 2 and 3 have this");
+    let (commands, members) = (group.commands(3), group.at(3).status().members_version);
+    group.stop(2);
+    group.stop(3);
+    group.snapshots(3).iter().for_each(|it| flip_a_bit(it));
+    group.start(1);
+    group.start(3);
+    assert_eq!(group.commands(3), commands);
+    group.await_whole(3);
+    let status = group.at(3).status();
+    assert!(status.repair.is_some());
+    assert_eq!(status.members_version, members);
+}
+
+#[test]
+fn a_state_that_ends_before_the_log_is_refused_and_damaged_data_stays() {
+    let mut group = Group::new("heal-old-state");
+    let state = group.dir.0.join("state");
+    fs::write(&state, "the file of a durable machine").expect("it is written");
+    group.stop(1);
+    group.compact(3);
+    group.stop(2);
+    group.stop(3);
+    let snapshots = group.snapshots(3);
+    snapshots.iter().for_each(|it| flip_a_bit(it));
+    group.start(1);
+
+    let healing = group.healing(3).state(&state);
+    let refused = healing.repair(&Damage::State("a test".into()));
+    assert!(matches!(refused, Err(HealError::NoState(_))), "{refused:?}");
+    assert!(state.exists());
+    let started = group.try_to_start(3).map(drop);
+    assert!(
+        matches!(started, Err(StartError::Damaged(_))),
+        "{started:?}"
+    );
+    assert_eq!(group.snapshots(3), snapshots);
+
+    group.start(2);
+    group.start(3);
+    group.await_whole(3);
+}
+
+#[test]
+fn a_rotten_snapshot_is_found_while_the_member_runs() {
+    let often = |it: Healing| it.scrub_interval(Duration::from_millis(50));
+    let mut group = Group::with("heal-rotten-snapshot", 3, often);
+    group.compact(3);
+    let members = group.at(3).status().members_version;
+    let [older, newest] = &group.snapshots(3)[..] else {
+        panic!("it keeps two snapshots");
+    };
+    flip_a_bit(older);
+    until("the older one goes", || (!older.exists()).then_some(()));
+    group.propose(3, "it runs on");
+
+    flip_a_bit(newest);
+    let reason = until("it stops", || group.at(3).status().stopped);
+    let stopped = group.replicas[2].take().expect("it ran").stop();
+    assert_eq!(outcome(stopped), Err(reason.clone()));
+    let damage = Damage::of(&reason).expect("it is damage");
+    group.healing(3).repair(&damage).expect("it is repaired");
+    group.start(3);
+    group.await_whole(3);
+    assert_eq!(group.commands(3), group.commands(1));
+    assert_eq!(group.at(3).status().members_version, members);
+}
+
+/// The others were restored from old copies, and have committed other entries since.
+#[test]
+fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
+    let mut group = Group::new("heal-other-history");
+    let copy = |from: PathBuf, to: PathBuf| {
+        let copied = Command::new("cp").arg("-a").args([from, to]).status();
+        assert!(copied.is_ok_and(|it| it.success()));
+    };
+    (1..=3).for_each(|id| group.stop(id));
+    for id in [1, 2] {
+        copy(group.data(id), group.data(id).with_extension("copy"));
+    }
+    // Entries of one term look alike in both histories. So the lost one gets a much later term.
+    for _ in 0..5 {
+        (1..=3).for_each(|id| group.start(id));
+        group.propose(3, "of the lost history");
+        (1..=3).for_each(|id| group.stop(id));
+    }
+    (1..=3).for_each(|id| group.start(id));
+    group.compact(3);
+    (1..=3).for_each(|id| group.stop(id));
+    for id in [1, 2] {
+        fs::remove_dir_all(group.data(id)).expect("it is there");
+        copy(group.data(id).with_extension("copy"), group.data(id));
+        group.start(id);
+    }
+    (0..60).for_each(|_| group.propose(1, "of the other history"));
+    group.commands(2);
+
+    group.snapshots(3).iter().for_each(|it| flip_a_bit(it));
+    let started = group.try_to_start(3).map(drop);
+    assert!(
+        matches!(started, Err(StartError::Damaged(_))),
+        "{started:?}"
+    );
+    assert!(group.data(3).join("manifest").exists());
 }

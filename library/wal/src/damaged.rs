@@ -19,6 +19,8 @@ pub struct DamagedDirectory {
     pub identity: Option<Identity>,
     /// The hard state before the first damage.
     pub hard_state: HardState,
+    /// The position after which the log begins, as far as it can be read.
+    pub base: Position,
     /// The last entry before the first damage.
     pub last: Position,
     /// The names of the log's files and folders. If they are removed in this order, what is left is damaged until nothing is left.
@@ -44,6 +46,7 @@ impl DamagedDirectory {
         Ok(Self {
             identity,
             hard_state: log.hard_state,
+            base: log.base.position,
             last: Position::new(log.last, log.term_at(log.last).unwrap_or(0)),
             names,
             _lock: lock,

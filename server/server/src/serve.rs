@@ -175,17 +175,18 @@ async fn full(
         .map(|(clients, content)| (early.answer(clients), content));
     let ports = ports.collect();
     let store = Store::open_with_reserve(&store_file(&config.data_dir))?;
+    // The start fetches the data of a store that was damaged or is gone.
+    let api = start(config, store)?;
     drop(early);
-    serve_store(config, store, ports, stopping).await
+    serve_api(config, api.into(), ports, stopping).await
 }
 
-async fn serve_store(
+async fn serve_api(
     config: &Config,
-    store: Store,
+    api: Arc<Api>,
     ports: Vec<Port>,
     stopping: watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
-    let api = Arc::new(start(config, store)?);
     announce::note_names(config);
     let data_dir = config.data_dir.display();
     tracing::info!(id = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");

@@ -58,21 +58,32 @@ impl<M: StateMachine> Builder<M> {
         }
     }
 
-    /// Opens the storage. A damaged log is given up, if the group can go on without it.
+    /// Opens the storage. A missing state is fetched. A damaged log is given up, if the group can go on without it.
     pub(super) fn open_or_repair(&mut self, machine: &mut M) -> Result<Open, StartError> {
         match self.open(machine) {
-            Err(error) if self.repair(&error) => self.open(machine),
+            Err(error) if self.fetch_state(machine, &error)? || self.repair(&error) => {
+                self.open(machine)
+            }
             opened => opened,
         }
     }
 
     fn open(&mut self, machine: &mut M) -> Result<Open, StartError> {
         let storage = self.take_storage()?;
+        let (bootstrap, mark) = self.identify(&*storage)?;
+        let opening = Opening::open(storage, &bootstrap, machine, clock::now())?;
+        Ok((opening, bootstrap, mark))
+    }
+
+    /// Returns the identity to ask of the storage, and the mark as it is to be now.
+    fn identify(&mut self, storage: &dyn Storage) -> Result<(Bootstrap, Option<Mark>), StartError> {
         let mark = self.healing.as_ref().map(Healing::former_mark);
         let mut mark = mark.transpose()?.flatten();
+        // Rule 13: an empty former member begins a new group only together with all others. Any of them may have the data.
+        self.waits_for_all |= mark.is_some();
         let (cluster, initial_members) = match &mut mark {
-            Some(mark) => self.cluster_of_former_member(&*storage, mark)?,
-            None => self.described_cluster(&*storage)?,
+            Some(mark) => self.cluster_of_former_member(storage, mark)?,
+            None => self.described_cluster(storage)?,
         };
         let bootstrap = Bootstrap {
             cluster,
@@ -80,44 +91,15 @@ impl<M: StateMachine> Builder<M> {
             directory_id: random(),
             initial_members,
         };
-        let opening = Opening::open(storage, &bootstrap, machine, clock::now())?;
-        Ok((opening, bootstrap, mark))
-    }
-
-    /// Returns whether the log that this error is about was moved aside.
-    #[cfg(all(feature = "wal", feature = "net"))]
-    fn repair(&self, error: &StartError) -> bool {
-        use crate::heal::Damage;
-        // The files of a state machine can't be moved while it has them open.
-        let damage = Damage::of_start(error).filter(|it| matches!(it, Damage::Log(_)));
-        let healing = self.healing.as_ref().filter(|_| self.cluster.is_none());
-        match healing
-            .zip(damage)
-            .map(|(healing, damage)| healing.repair(&damage))
-        {
-            Some(Ok(())) => true,
-            None | Some(Err(HealError::Alone)) => false,
-            Some(Err(why)) => {
-                tracing::error!(id = %self.id, "this member can't heal: {why}");
-                false
-            }
-        }
-    }
-
-    #[cfg(not(all(feature = "wal", feature = "net")))]
-    fn repair(&self, _: &StartError) -> bool {
-        false
+        Ok((bootstrap, mark))
     }
 
     /// Returns the cluster and the initial members for a directory in which a member has lived.
-    ///
-    /// Rule 13: an empty one begins a new group only together with all former members. Any of them may have the data.
     fn cluster_of_former_member(
-        &mut self,
+        &self,
         storage: &dyn Storage,
         mark: &mut Mark,
     ) -> Result<(u64, Vec<Member>), StartError> {
-        self.waits_for_all = true;
         let (id, cluster) = (mark.identity.replica, mark.identity.cluster);
         let joins_again = Ok((cluster, Vec::new()));
         if let Some(recorded) = storage.identity()? {
@@ -149,5 +131,66 @@ impl<M: StateMachine> Builder<M> {
             _ if is_group_up() => joins_again,
             _ => Err(former().into()),
         }
+    }
+}
+
+#[cfg(all(feature = "wal", feature = "net"))]
+impl<M: StateMachine> Builder<M> {
+    /// Returns whether the state that this error is about has come from another member.
+    fn fetch_state(&mut self, machine: &M, error: &StartError) -> Result<bool, StartError> {
+        let (Some(healing), StartError::Damaged(text)) = (self.repairing().cloned(), error) else {
+            return Ok(false);
+        };
+        let storage = self.take_storage()?;
+        let (bootstrap, Some(mark)) = self.identify(&*storage)? else {
+            return Ok(false);
+        };
+        // The directory may have been recovered or restored since. The marked members are then those of the lost group.
+        if storage
+            .identity()?
+            .is_none_or(|it| it.cluster != mark.identity.cluster)
+        {
+            return Ok(false);
+        }
+        let mut missing = crate::engine::MissingState::open(storage, &bootstrap)?;
+        missing.snapshots = crate::runtime::staging::staged(missing.snapshots, machine);
+        let damage = crate::heal::Damage::State(text.clone());
+        Ok(self.has_healed(healing.fetch_state(mark, &missing, &damage)))
+    }
+
+    /// Returns whether the log that this error is about was moved aside.
+    fn repair(&self, error: &StartError) -> bool {
+        use crate::heal::Damage;
+        match (self.repairing(), Damage::of_start(error)) {
+            (Some(healing), Some(damage @ Damage::Log(_))) => {
+                self.has_healed(healing.repair(&damage))
+            }
+            // The files of a state machine can't be moved while it has them open.
+            _ => false,
+        }
+    }
+
+    /// Returns the settings for healing, if the others can be asked by the built-in network.
+    fn repairing(&self) -> Option<&Healing> {
+        self.healing.as_ref().filter(|_| self.cluster.is_none())
+    }
+
+    fn has_healed(&self, outcome: Result<(), HealError>) -> bool {
+        match &outcome {
+            Ok(()) | Err(HealError::Alone) => {}
+            Err(why) => tracing::error!(id = %self.id, "this member can't heal: {why}"),
+        }
+        outcome.is_ok()
+    }
+}
+
+#[cfg(not(all(feature = "wal", feature = "net")))]
+impl<M: StateMachine> Builder<M> {
+    fn fetch_state(&self, _: &M, _: &StartError) -> Result<bool, StartError> {
+        Ok(false)
+    }
+
+    fn repair(&self, _: &StartError) -> bool {
+        false
     }
 }

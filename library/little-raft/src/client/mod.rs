@@ -1,6 +1,8 @@
 //! A client for programs outside of the group. `serving.rs` is the replica's side of it.
 
 mod connections;
+#[cfg(feature = "wal")]
+mod healing;
 mod members;
 mod own_session;
 mod request;
@@ -15,6 +17,8 @@ use little_raft_net::Tls;
 
 use self::connections::Connections;
 use self::own_session::OwnSession;
+#[cfg(feature = "wal")]
+pub(crate) use self::request::About;
 use self::request::{Failure, Request};
 pub(crate) use self::serving::answer;
 use crate::error::ClientError;
@@ -24,8 +28,6 @@ use crate::session::{Once, Session};
 
 /// The time between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
-/// A replica that has not answered after this time counts as down.
-const PROBE: Duration = Duration::from_secs(2);
 
 /// Speaks with a group from outside: for tools, and for programs that are no replicas.
 ///
@@ -122,32 +124,6 @@ impl Client {
     /// If the group refuses it, or it takes longer than [`MemberChange::within`]. The error says whether something was changed.
     pub fn change_members(&self, change: MemberChange) -> Result<Membership, ClientError> {
         members::change(self, &change)
-    }
-
-    /// Asks the group to let this member only learn, until that is committed. The error is for people.
-    #[cfg(feature = "wal")]
-    pub(crate) fn renew(
-        &self,
-        member: &little_raft_core::Identity,
-        directory_ids: Vec<u64>,
-        last: little_raft_core::Position,
-        within: Duration,
-    ) -> Result<(), String> {
-        let (cluster, id) = (member.cluster, member.replica);
-        let request = Request::Renew {
-            cluster,
-            id,
-            directory_ids,
-            last,
-        };
-        let renewed = self.repeat(&request, after(within));
-        renewed.map(drop).map_err(|failure| failure.to_string())
-    }
-
-    /// Asks one replica once for its cluster, the version of its state machine, and whether it has a leader.
-    pub(crate) fn version(&self) -> Option<(u64, (String, bool))> {
-        let reply = self.connections.call(&Request::Version, after(PROBE));
-        read(reply.ok()?).ok()
     }
 
     /// Names a command in the client's own session. Registers one if it has none.

@@ -1,7 +1,7 @@
 //! The requests of a program outside of the group, and the replies. `FORMAT.md` of the network describes the bytes.
 
 use bytes::Bytes;
-use little_raft_core::{Change, Position, ReplicaId, codec_enum};
+use little_raft_core::{Change, Position, ReplicaId, codec_enum, codec_struct};
 use thiserror::Error;
 
 use crate::session::Once;
@@ -29,8 +29,28 @@ pub(crate) enum Request {
         directory_ids: Vec<u64>,
         last: Position,
     },
-    /// The replica's cluster, the version of its state machine, and whether it has a leader.
-    Version,
+    /// An [`About`].
+    About,
+    /// The next piece of a snapshot for a member of this cluster. With `index_min`, another snapshot begins, which reaches that index.
+    Piece {
+        cluster: u64,
+        id: ReplicaId,
+        index_min: Option<u64>,
+    },
+}
+
+/// A replica's description of itself, for a member that heals.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct About {
+    pub(crate) cluster: u64,
+    /// The version of its state machine.
+    pub(crate) version: String,
+    pub(crate) has_leader: bool,
+    pub(crate) applied: u64,
+}
+
+codec_struct! {
+    About { cluster, version, has_leader, applied }
 }
 
 /// Why a replica has not done what was asked. The texts are for people.
@@ -56,7 +76,8 @@ pub(crate) enum Failure {
 codec_enum! {
     Request as "request" {
         Addresses = 0, Register = 1, Propose { once, command } = 2, Ask(question) = 3, Members = 4,
-        Change { changes, version } = 5, Renew { cluster, id, directory_ids, last } = 6, Version = 7,
+        Change { changes, version } = 5, Renew { cluster, id, directory_ids, last } = 6, About = 7,
+        Piece { cluster, id, index_min } = 8,
     }
     Failure as "failure" { Refused(text) = 0, NotNow(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4 }
 }

@@ -1,15 +1,17 @@
 //! A replica's answers to programs outside of its group.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Change, Codec, Membership, ReplicaId};
 
-use super::request::{Failure, Request};
+use super::request::{About, Failure, Request};
 use crate::error::{MembersError, ProposeError, ReadError};
 use crate::members::MemberChange;
 use crate::proposal::ProposeOptions;
 use crate::replica::Replica;
+use crate::runtime::Runtime;
 use crate::state_machine::StateMachine;
 
 type Reply = Result<Bytes, Failure>;
@@ -24,7 +26,7 @@ pub(crate) fn answer<M: StateMachine>(
     let reply = match Codec::from_bytes(request) {
         Ok((time, request)) if !M::is_witness() => serve(replica, request, time)?,
         Ok((_, Request::Addresses)) => Ok(addresses(&replica()?)),
-        Ok((_, Request::Version)) => Ok(version(&replica()?)),
+        Ok((_, Request::About)) => Ok(about(&replica()?)),
         Ok(_) => Err(Failure::NotNow("it is a witness; ask another one".into())),
         Err(error) => Err(Failure::Refused(format!("it can't read this: {error}"))),
     };
@@ -78,7 +80,9 @@ fn serve<M: StateMachine>(
             let changed = changed.wait().map_err(Failure::from);
             changed.map(|_| Bytes::new())
         }
-        Request::Renew { cluster, .. } if cluster != replica()?.cluster_id() => {
+        Request::Renew { cluster, .. } | Request::Piece { cluster, .. }
+            if cluster != replica()?.cluster_id() =>
+        {
             Err(Failure::NotNow("it belongs to another cluster".into()))
         }
         Request::Renew {
@@ -100,7 +104,11 @@ fn serve<M: StateMachine>(
             let changed = changed.wait().map(|_| Bytes::new());
             changed.map_err(|error| Failure::NotNow(error.to_string()))
         }
-        Request::Version => Ok(version(&replica()?)),
+        Request::About => Ok(about(&replica()?)),
+        Request::Piece { id, index_min, .. } => {
+            let runtime = replica()?.runtime().clone();
+            piece(&runtime, id, index_min, time).map_err(|text| Failure::Refused(text.into()))
+        }
     })
 }
 
@@ -120,13 +128,38 @@ fn check_directory(
     }
 }
 
-fn version<M: StateMachine>(replica: &Replica<M>) -> Bytes {
-    let has_leader = replica.status().leader.is_some();
-    (
-        replica.cluster_id(),
-        (replica.version().to_owned(), has_leader),
-    )
-        .to_bytes()
+/// Only members get a snapshot, so that the downloads have a bound (rule 12).
+fn piece<M: StateMachine>(
+    runtime: &Arc<Runtime<M>>,
+    id: ReplicaId,
+    index_min: Option<u64>,
+    time: Duration,
+) -> Result<Bytes, &'static str> {
+    if let Some(index_min) = index_min {
+        let status = runtime.status.get();
+        if !status.members.iter().any(|member| member.id == id) {
+            return Err("it knows no such member");
+        }
+        if status.applied < index_min {
+            return Err("its state is too old");
+        }
+        // A saved snapshot may be older than the entry that binds the member's directory.
+        let begun = runtime.begin_download(id, status.applied, time);
+        begun.ok_or("it has no snapshot")?;
+    }
+    let piece = runtime.next_piece(id, time);
+    Ok(piece.ok_or("it can't read its snapshot")?.to_bytes())
+}
+
+fn about<M: StateMachine>(replica: &Replica<M>) -> Bytes {
+    let status = replica.status();
+    let about = About {
+        cluster: replica.cluster_id(),
+        version: replica.runtime().version.clone(),
+        has_leader: status.leader.is_some(),
+        applied: status.applied,
+    };
+    about.to_bytes()
 }
 
 fn addresses<M: StateMachine>(replica: &Replica<M>) -> Bytes {

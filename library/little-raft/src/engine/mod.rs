@@ -46,9 +46,11 @@ pub use machine::skips::SkipCommand;
 pub use outputs::EngineOutputs;
 pub use recorded::{Frame, RecordedRaft, Recording, sum};
 pub use snapshots::files::{FileWork, Files, StoredPiece};
+pub(crate) use snapshots::pieces::read_with;
 pub use snapshots::pieces::{FullSnapshot, PieceWriter};
 pub use snapshots::snapshot_sender::Reading;
 pub use snapshots::source::{Label, PieceReader, Source};
+pub use starting::missing_state::{MissingState, SnapshotRefused};
 #[cfg(feature = "wal")]
 pub(crate) use starting::recovery::newest_membership;
 pub use starting::start::{Begun, Opening};

@@ -53,6 +53,9 @@ pub enum HealError {
     /// The group has not committed that it goes on without this member's data.
     #[error("its group has not agreed to go on without its data: {0}")]
     NotRenewed(String),
+    /// No other member has given a state from which this member's log continues.
+    #[error("no other member gives it the state: {0}")]
+    NoState(String),
     /// The data directory can't be used.
     #[error(transparent)]
     Storage(#[from] StorageError),

@@ -55,6 +55,12 @@ impl Mark {
         self.repairs.last().is_some_and(|it| it.ended.is_none())
     }
 
+    /// Returns the repairs that have moved data aside in the day before `now`.
+    pub(super) fn repairs_of_day(&self, now: Duration) -> impl Iterator<Item = &NotedRepair> {
+        let all = self.repairs.iter();
+        all.filter(move |it| it.old_data.is_some() && now.saturating_sub(it.began) < DAY)
+    }
+
     /// Notes that a repair begins. Those that are older than a day are forgotten.
     pub(crate) fn begin_repair(
         &mut self,
@@ -62,8 +68,7 @@ impl Mark {
         began: Duration,
         old_data: Option<String>,
     ) {
-        self.repairs
-            .retain(|it| it.old_data.is_some() && began.saturating_sub(it.began) < DAY);
+        self.repairs = self.repairs_of_day(began).cloned().collect();
         self.repairs.push(NotedRepair {
             cause,
             began,

@@ -1,54 +1,106 @@
-//! Finds out which of the other members are up.
+//! Finds out which of the other members are up, and what they have.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use little_raft_core::{Member, RENEWAL_SILENCE, Timing};
 
 use super::Healing;
 use super::mark::Mark;
+use crate::Client;
+use crate::client::About;
+
+/// The group has this many election timeouts to answer. It may have to elect a leader first, and to do so twice.
+const PATIENCE: u32 = 3 * RENEWAL_SILENCE;
+/// One download may take longer than that, and still break off.
+const ATTEMPTS_MIN: u32 = 3;
+
+impl Mark {
+    /// Returns the other members that have a state.
+    pub(super) fn full_others(&self) -> impl Iterator<Item = &Member> {
+        self.others().filter(|member| !member.witness)
+    }
+
+    /// Returns the time that the group has to answer.
+    pub(super) fn patience(&self) -> Duration {
+        self.timing().election * PATIENCE
+    }
+
+    fn timing(&self) -> Timing {
+        self.members.timing.unwrap_or_default()
+    }
+}
 
 impl Healing {
     /// Whether any other member of the marked cluster answers.
     pub(crate) fn is_group_up(&self, mark: &Mark) -> bool {
-        let mut others = mark.others();
-        others.any(|member| self.version_at(mark, &member.address).is_some())
+        mark.others().any(|it| self.about(mark, it).is_some())
     }
 
     /// Whether the others that have a leader are a majority. One that was wiped answers, too, but has none.
     pub(crate) fn can_be_spared(&self, mark: &Mark) -> bool {
-        self.are_a_majority(mark, |_, has_leader| has_leader)
+        self.are_a_majority(mark, |it| it.has_leader)
     }
 
     /// Whether the others that run this member's version are a majority.
-    #[cfg(all(feature = "wal", feature = "net"))]
     pub(super) fn has_majority_this_version(&self, mark: &Mark) -> bool {
-        self.are_a_majority(mark, |version, _| version == self.version)
+        self.are_a_majority(mark, |it| it.version == self.version)
     }
 
-    fn are_a_majority(&self, mark: &Mark, counts: impl Fn(String, bool) -> bool) -> bool {
-        let answers = mark
-            .others()
-            .filter_map(|it| Some((it.id, self.version_at(mark, &it.address)?)));
-        let counted = answers
-            .filter_map(|(id, (version, has_leader))| counts(version, has_leader).then_some(id));
-        let ids: Vec<_> = counted.collect();
+    /// Whether another member has a state that reaches this index.
+    pub(super) fn has_other_state(&self, mark: &Mark, index: u64) -> bool {
+        let mut answers = mark.full_others().filter_map(|it| self.about(mark, it));
+        answers.any(|it| it.applied >= index)
+    }
+
+    /// Whether two other full replicas have all that is committed. In a group with a witness, one is enough.
+    pub(super) fn have_others_everything(&self, mark: &Mark) -> bool {
+        let needed = if mark.others().any(|it| it.witness) {
+            1
+        } else {
+            2
+        };
+        let has_everything = |member: &&Member| {
+            self.about(mark, member).is_some() && self.client([*member]).has_everything()
+        };
+        mark.full_others().filter(has_everything).count() >= needed
+    }
+
+    fn are_a_majority(&self, mark: &Mark, counts: impl Fn(About) -> bool) -> bool {
+        let counts = |member: &&Member| self.about(mark, member).is_some_and(&counts);
+        let ids: Vec<_> = mark.others().filter(counts).map(|it| it.id).collect();
         mark.members.has_quorum(|id| ids.contains(&id))
     }
 
-    /// Returns the version of the replica at this address and whether it has a leader, if it answers and belongs to the marked cluster.
-    #[cfg(feature = "net")]
-    fn version_at(&self, mark: &Mark, address: &str) -> Option<(String, bool)> {
-        let (cluster, answer) = self.client([address]).version()?;
-        (cluster == mark.identity.cluster).then_some(answer)
+    /// Returns what a member says about itself, if it answers and belongs to the marked cluster.
+    fn about(&self, mark: &Mark, member: &Member) -> Option<About> {
+        let about = self.client([member]).about();
+        about.filter(|it| it.cluster == mark.identity.cluster)
     }
 
-    #[cfg(not(feature = "net"))]
-    fn version_at(&self, _: &Mark, _: &str) -> Option<(String, bool)> {
-        None
-    }
-
-    #[cfg(feature = "net")]
-    pub(super) fn client<'a>(&self, addresses: impl IntoIterator<Item = &'a str>) -> crate::Client {
-        let client = crate::Client::new(addresses);
+    pub(super) fn client<'a>(&self, members: impl IntoIterator<Item = &'a Member>) -> Client {
+        let client = Client::new(members.into_iter().map(|it| &it.address));
         match &self.tls {
             Some(tls) => client.tls(tls.clone()),
             None => client,
+        }
+    }
+}
+
+/// Makes attempts until one succeeds, for the time that the group has to answer. The others may be starting, too.
+pub(super) fn patiently<T, E>(
+    mark: &Mark,
+    mut attempt: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let end = Instant::now() + mark.patience();
+    let mut count = 0;
+    loop {
+        count += 1;
+        match attempt() {
+            Err(_) if Instant::now() < end || count < ATTEMPTS_MIN => {
+                thread::sleep(mark.timing().heartbeat)
+            }
+            outcome => return outcome,
         }
     }
 }

@@ -7,26 +7,30 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use little_raft_core::RENEWAL_SILENCE;
-use little_raft_wal::{DamagedDirectory, RealDisk};
+use little_raft_wal::{DamagedDirectory, Disk, RealDisk};
 
 use super::keeper::DAMAGED;
 use super::mark::{Mark, flush_names, now};
-use super::{DAY, Damage, HealError, Healing};
+use super::peers::patiently;
+use super::{Damage, HealError, Healing};
 use crate::error::StorageError;
 
 /// The folder for a state that differs. It stays until another one takes its place.
 const DIFFERING: &str = "differing";
+/// The room that a member needs beside a second copy of its data, for its log to go on.
+const SPARE_BYTES: u64 = 64 << 20;
 /// The pauses before the repairs of a day grow towards this time.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// The group has this many election timeouts to agree. It may have to elect a leader first, and to do so twice.
-const PATIENCE: u32 = 3 * RENEWAL_SILENCE;
 
 impl Healing {
-    /// Gives up the damaged data of a stopped member. Its next start is that of an empty member, which gets the data from the others.
+    /// Gives up the damaged data of a stopped member. Its next start gets that data from the others.
     ///
-    /// The group first commits that this member only learns. Then the data is moved into a folder within the log's directory, where it
-    /// stays until the member votes again. This blocks for ten to thirty election timeouts, after the pause of a repeated repair.
+    /// For a damaged state, it is enough that one other member has the state. The log stays, and the member keeps its vote. For other
+    /// damage, the group first commits that this member only learns. That takes ten election timeouts. Both waits end after thirty
+    /// election timeouts.
+    ///
+    /// The data is moved into a folder within the log's directory, where it stays until the member is whole. It is removed at once only if
+    /// the disk has no room for a second copy, and two other full replicas have everything (in a group with a witness: one).
     ///
     /// # Errors
     /// If the group needs this member's data, or doesn't answer, or the limit of repairs is reached. The data then stays where it is.
@@ -38,9 +42,12 @@ impl Healing {
         self.check(&mark, &old, damage)?;
         let pause = self.pause(&mark)?;
         let id = mark.identity.replica;
-        tracing::warn!(%id, "{damage}; this member asks its group to go on without its data");
+        tracing::warn!(%id, "{damage}; this member asks its group for the data");
         thread::sleep(pause);
-        self.ask_for_renewal(&mark, &old)?;
+        match damage {
+            Damage::State(_) => self.await_other_state(&mark, &old)?,
+            Damage::Log(_) | Damage::Differs(_) => self.ask_for_renewal(&mark, &old)?,
+        }
 
         let folder = match damage {
             Damage::Differs(_) => DIFFERING.into(),
@@ -48,16 +55,39 @@ impl Healing {
         };
         let to = self.log_dir.join(&folder);
         mark.begin_repair(damage.to_string(), began, Some(folder));
-        for warning in self.write_mark(&mark) {
-            tracing::warn!(%id, "{warning}");
+        self.write_mark_or_warn(&mark);
+        move_aside(self.given_up(&old, damage), &to)?;
+        self.make_room(&mark, &to)
+    }
+
+    pub(super) fn write_mark_or_warn(&self, mark: &Mark) {
+        for warning in self.write_mark(mark) {
+            tracing::warn!(id = %mark.identity.replica, "{warning}");
         }
-        // The state goes first. A crash must not leave a damaged state with a log that looks new.
-        let state = self
-            .state
-            .iter()
-            .filter(|_| !matches!(damage, Damage::Log(_)));
+    }
+
+    /// Returns the files and folders that this damage makes useless, in the order in which they are moved.
+    fn given_up(&self, old: &DamagedDirectory, damage: &Damage) -> Vec<PathBuf> {
+        let state = self.state.iter().cloned();
         let log = old.names.iter().map(|name| self.log_dir.join(name));
-        move_aside(state.cloned().chain(log), &to)
+        match damage {
+            Damage::Log(_) => log.collect(),
+            Damage::State(_) => state.collect(),
+            // The state goes first. A crash must not leave it with a log that looks new.
+            Damage::Differs(_) => state.chain(log).collect(),
+        }
+    }
+
+    /// Removes the old data if the new data would not fit beside it, and the others have enough copies.
+    pub(super) fn make_room(&self, mark: &Mark, old_data: &Path) -> Result<(), HealError> {
+        let (free, old) = (RealDisk.free_bytes(&self.log_dir), bytes_in(old_data));
+        let is_too_small = old > 0 && free.is_some_and(|free| free < old + SPARE_BYTES);
+        if is_too_small && self.have_others_everything(mark) {
+            let (id, path) = (mark.identity.replica, old_data.display());
+            tracing::warn!(%id, "the disk has no room for two copies, and the others have everything; {path} is removed");
+            fs::remove_dir_all(old_data).map_err(not_moved(old_data))?;
+        }
+        Ok(())
     }
 
     fn check(&self, mark: &Mark, old: &DamagedDirectory, damage: &Damage) -> Result<(), HealError> {
@@ -82,10 +112,7 @@ impl Healing {
 
     /// Returns the pause before this repair: none before the first of a day, and with the usual limit 7 and 27 seconds before the others.
     fn pause(&self, mark: &Mark) -> Result<Duration, HealError> {
-        let today = mark.repairs.iter();
-        let today =
-            today.filter(|it| it.old_data.is_some() && now().saturating_sub(it.began) < DAY);
-        let count = today.count() as u32;
+        let count = mark.repairs_of_day(now()).count() as u32;
         if count >= self.repairs_per_day {
             return Err(HealError::TooOften(count));
         }
@@ -93,32 +120,48 @@ impl Healing {
         Ok(PAUSE_MAX.mul_f64(used * used))
     }
 
+    fn await_other_state(&self, mark: &Mark, old: &DamagedDirectory) -> Result<(), HealError> {
+        let text = format!("none answers that has applied entry {}", old.base.index);
+        patiently(mark, || match self.has_other_state(mark, old.base.index) {
+            true => Ok(()),
+            false => Err(HealError::NoState(text.clone())),
+        })
+    }
+
     fn ask_for_renewal(&self, mark: &Mark, old: &DamagedDirectory) -> Result<(), HealError> {
-        let election = mark.members.timing.unwrap_or_default().election;
-        let client = self.client(mark.others().map(|member| &member.address[..]));
+        let client = self.client(mark.others());
         // The two differ for a while after each renewal.
         let identities = old.identity.iter().chain([&mark.identity]);
         let directory_ids = identities.map(|it| it.directory_id).collect();
-        let renewed = client.renew(&mark.identity, directory_ids, old.last, election * PATIENCE);
+        let renewed = client.renew(&mark.identity, directory_ids, old.last, mark.patience());
         renewed.map_err(HealError::NotRenewed)
     }
 }
 
 /// Moves these files and folders into an empty folder, one after the other and durably. Some may be missing.
-fn move_aside(paths: impl Iterator<Item = PathBuf>, to: &Path) -> Result<(), HealError> {
-    let failed = |path: &Path| {
-        let path = path.to_owned();
-        |source| HealError::NotMoved { path, source }
-    };
-    unless_missing(fs::remove_dir_all(to)).map_err(failed(to))?;
+fn move_aside(paths: Vec<PathBuf>, to: &Path) -> Result<(), HealError> {
+    unless_missing(fs::remove_dir_all(to)).map_err(not_moved(to))?;
     let made = DirBuilder::new().recursive(true).mode(0o700).create(to);
-    made.map_err(failed(to))?;
+    made.map_err(not_moved(to))?;
     for path in paths {
         let moved = fs::rename(&path, to.join(path.file_name().unwrap_or_default()));
         let moved = moved.and_then(|()| path.parent().map_or(Ok(()), flush_names));
-        unless_missing(moved).map_err(failed(&path))?;
+        unless_missing(moved).map_err(not_moved(&path))?;
     }
-    flush_names(to).map_err(failed(to))
+    flush_names(to).map_err(not_moved(to))
+}
+
+fn not_moved(path: &Path) -> impl FnOnce(io::Error) -> HealError {
+    let path = path.to_owned();
+    |source| HealError::NotMoved { path, source }
+}
+
+/// Returns the size of a file, or of all files in a folder.
+fn bytes_in(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(names) => names.flatten().map(|it| bytes_in(&it.path())).sum(),
+        Err(_) => fs::metadata(path).map_or(0, |it| it.len()),
+    }
 }
 
 fn unless_missing(outcome: io::Result<()>) -> io::Result<()> {

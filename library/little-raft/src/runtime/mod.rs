@@ -11,7 +11,7 @@
 //! ```
 //!
 //! One thread runs the algorithm (`raft_thread.rs`: open it first). It never waits for a disk, a socket or the state
-//! machine; so a slow one costs no election. Each snapshot that is saved or sent has a thread of its own for that time.
+//! machine; so a slow one costs no election. Each snapshot that is saved, sent or staged has a thread of its own for that time.
 //! Three more threads mostly sleep: they keep the record and the mark, and look for damage.
 //!
 //! Every queue has a bound (rule 12). Users and peers may put only so much into the inbox: beyond that, operations are
@@ -20,12 +20,15 @@
 //!
 //! A panic or an error on any of these threads stops this replica, and no other: see `stop.rs`.
 
+#[cfg(feature = "net")]
+mod downloads;
 mod joining;
 mod queue;
 mod raft_thread;
 mod read_snapshot;
 mod scrub;
 mod skipping;
+pub(crate) mod staging;
 mod stop;
 mod workers;
 
@@ -91,6 +94,8 @@ pub(crate) struct Runtime<M: StateMachine> {
     /// The version of the state machine, as its user has named it.
     #[cfg(feature = "net")]
     pub(crate) version: String,
+    #[cfg(feature = "net")]
+    downloads: downloads::Downloads,
     /// The size of the pieces in which snapshots are sent.
     piece_bytes: usize,
     observer: Observer,
@@ -130,6 +135,7 @@ impl<M: StateMachine> Runtime<M> {
         });
         applier.observer = Some(observer.clone());
         files.observer = Some(observer.clone());
+        files.snapshots = staging::staged(snapshots.clone(), applier.machine());
         if record.is_some() {
             engine.record(clock::now());
         }
@@ -149,6 +155,8 @@ impl<M: StateMachine> Runtime<M> {
             version: scrub
                 .as_ref()
                 .map_or_else(String::new, |it| it.healing.version.clone()),
+            #[cfg(feature = "net")]
+            downloads: downloads::Downloads::new(),
             status: Arc::new(SharedStatus::new(
                 engine.raft(),
                 progress,

@@ -5,11 +5,9 @@ use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::{Entry, Input, Position};
+use little_raft_core::{Entry, Position};
 
 use super::Runtime;
-use super::stop::TRANSFER_MAX;
-use crate::engine::EngineInput;
 use crate::error::{StopReason, StorageError};
 use crate::heal::{Healing, drop_from_page_cache};
 use crate::state_machine::StateMachine;
@@ -39,15 +37,32 @@ impl Scrub {
         Ok(())
     }
 
-    fn pass<M: StateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
+    fn pass<M: StateMachine>(&self, runtime: &Runtime<M>) -> Result<(), StopReason> {
         let dir = &self.healing.log_dir;
         let folders = [dir.clone(), dir.join("snapshots")];
         for file in folders.iter().flat_map(fs::read_dir).flatten().flatten() {
             drop_from_page_cache(&file.path());
         }
-        self.read_log(runtime)?;
-        let mut snapshots = self.snapshots.positions().into_iter();
-        snapshots.try_for_each(|position| self.read_snapshot(runtime, position))
+        self.read_log(runtime).map_err(StopReason::Damaged)?;
+        self.read_snapshots(runtime)
+            .map_err(StopReason::DamagedSnapshot)
+    }
+
+    /// Only the newest snapshot is needed. An older one is kept in case that one gets damaged.
+    fn read_snapshots<M: StateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
+        let mut positions = self.snapshots.positions();
+        positions.sort_by_key(|position| position.index);
+        let Some(newest) = positions.pop() else {
+            return Ok(());
+        };
+        self.read_snapshot(runtime, newest)?;
+        for older in positions {
+            if let Err(damage) = self.read_snapshot(runtime, older) {
+                runtime.observer.warn(damage.to_string());
+                self.snapshots.remove_to(older.index).map_err(|_| damage)?;
+            }
+        }
+        Ok(())
     }
 
     fn read_log<M: StateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
@@ -110,7 +125,7 @@ impl Scrub {
     fn stop_once_spared<M: StateMachine>(
         &self,
         runtime: &Runtime<M>,
-        damage: Arc<str>,
+        damage: StopReason,
     ) -> Result<(), StopReason> {
         runtime.observer.warn(damage.to_string());
         let is_spared = |mark| self.healing.can_be_spared(&mark);
@@ -119,12 +134,8 @@ impl Scrub {
                 return Ok(());
             }
         }
-        if runtime.status.get().has_successor() {
-            let transfer = Input::TransferLeadership(None);
-            runtime.inbox.push(EngineInput::Raft(transfer));
-            runtime.scrub.take(TRANSFER_MAX);
-        }
-        Err(StopReason::Damaged(damage))
+        runtime.hand_over();
+        Err(damage)
     }
 }
 

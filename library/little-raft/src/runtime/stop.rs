@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use little_raft_core::Input;
 
@@ -23,7 +23,9 @@ use crate::pending::{self, Answer, Pending};
 use crate::state_machine::StateMachine;
 
 /// How long a leader that stops waits at most for its successor: there may be none left.
-pub(super) const TRANSFER_MAX: Duration = Duration::from_millis(500);
+const TRANSFER_MAX: Duration = Duration::from_millis(500);
+/// The time between two looks at whether the successor has taken over.
+const TRANSFER_LOOK: Duration = Duration::from_millis(5);
 
 /// The end of a replica, and those who wait for it.
 pub(super) struct End {
@@ -64,6 +66,20 @@ impl<M: StateMachine> Runtime<M> {
             self.inbox.push(EngineInput::Raft(input));
         }
         pending
+    }
+
+    /// Transfers leadership before a failure that leaves the algorithm working. Blocks until this replica leads no more, for
+    /// [`TRANSFER_MAX`] at most.
+    pub(super) fn hand_over(&self) {
+        let leads = || self.status.get().has_successor();
+        if leads() {
+            let transfer = Input::TransferLeadership(None);
+            self.inbox.push(EngineInput::Raft(transfer));
+        }
+        let end = Instant::now() + TRANSFER_MAX;
+        while leads() && Instant::now() < end {
+            thread::sleep(TRANSFER_LOOK);
+        }
     }
 
     /// When the replica ends at the latest, if it was asked to stop.
@@ -116,6 +132,8 @@ impl<M: StateMachine> Runtime<M> {
         self.mark.close();
         self.scrub.close();
         self.apply.close();
+        #[cfg(feature = "net")]
+        self.downloads.close();
         // One may start another before it ends.
         while let Some(worker) = { lock(&self.workers).pop() } {
             let _ = worker.join();

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use little_raft_core::{Base, Input};
 
@@ -11,7 +11,8 @@ use super::stop::{lock, panicked};
 use super::{RecordKeeper, Runtime, SharedCluster, skipping};
 use crate::clock;
 use crate::engine::{
-    Applier, ApplyWork, Done, EngineInput, Files, FullSnapshot, Job, LogWriter, Reading, Recording,
+    Applier, ApplyWork, Done, EngineInput, FileWork, Files, FullSnapshot, Job, LogWriter, Reading,
+    Recording,
 };
 use crate::error::StopReason;
 use crate::event::Event;
@@ -24,6 +25,8 @@ use crate::storage::{self, SnapshotFiles};
 const RETRY_FULL: Duration = Duration::from_millis(200);
 /// After how long without a write the storage is told that it is idle.
 const IDLE: Duration = Duration::from_secs(1);
+/// The time without a piece after which a snapshot counts as abandoned. Its sender gives up earlier.
+const ABANDONED: Duration = Duration::from_secs(120);
 
 /// Makes writes durable: all that have queued up, with one flush.
 pub(super) fn write_log<M: StateMachine>(
@@ -62,9 +65,18 @@ pub(super) fn keep_files<M: StateMachine>(
     runtime: &Runtime<M>,
     mut files: Files,
 ) -> Result<(), StopReason> {
-    while let Some(works) = runtime.files.take(Duration::MAX) {
+    let mut last_piece: Option<Instant> = None;
+    while let Some(works) = runtime
+        .files
+        .take(last_piece.map_or(Duration::MAX, |_| ABANDONED))
+    {
         for work in works {
+            let is_piece = matches!(work, FileWork::Piece(..));
             runtime.inbox.push(files.run(work));
+            last_piece = is_piece.then(Instant::now).or(last_piece);
+        }
+        if last_piece.take_if(|at| at.elapsed() >= ABANDONED).is_some() {
+            files.pause_snapshot();
         }
         if std::mem::take(&mut files.has_met_damage) {
             // One request that waits is enough.
@@ -146,6 +158,9 @@ pub(super) fn apply<M: StateMachine>(
         },
         Ok(Err(reason)) | Err(reason) => reason,
     };
+    if matches!(reason, StopReason::Diverged { .. }) {
+        runtime.hand_over();
+    }
     // The reason is set before the remaining waits end, because their owners may ask for it.
     runtime.fail(reason);
     drop(works);

@@ -1,4 +1,4 @@
-//! The time in which the store is read, which takes minutes if it is large. The server's ports answer `/livez` then, and systemd
+//! The time in which the store is read or fetched, which takes minutes if it is large. The server's ports answer `/livez` then, and systemd
 //! hears that the start goes on, so that nobody ends the server as hung.
 //!
 //! Connections of gRPC wait, so that their clients use other members meanwhile.

@@ -106,7 +106,8 @@ impl ServeError {
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
-            Self::Store(StoreError::Damaged { .. }) | Self::Stopped(StopReason::Damaged(_)) => {
+            Self::Store(StoreError::Damaged { .. })
+            | Self::Stopped(StopReason::Damaged(_) | StopReason::DamagedSnapshot(_)) => {
                 ExitCode::from(3)
             }
             Self::Start(error) if Damage::of_start(error).is_some() => ExitCode::from(3),
@@ -114,15 +115,13 @@ impl ServeError {
         }
     }
 
-    /// Returns the damage that a repair may undo. For a damaged log, the replica's start has tried that already.
+    /// Returns the damage that a repair may undo. For a damaged log or a missing state, the replica's start has tried that already.
     pub(super) fn damage(&self) -> Option<Damage> {
         match self {
             Self::Store(error @ StoreError::Damaged { .. }) => {
                 Some(Damage::State(error.to_string()))
             }
-            Self::Start(error) => {
-                Damage::of_start(error).filter(|it| !matches!(it, Damage::Log(_)))
-            }
+            Self::Start(error @ StartError::DamagedState(_)) => Damage::of_start(error),
             Self::Stopped(reason) => Damage::of(reason),
             _ => None,
         }

@@ -60,7 +60,8 @@ async fn damage_that_a_read_meets_ends_the_server() {
     let store = with_a_key(&file, &key);
     let reader = store.reader();
     let (_stop, stopping) = watch::channel(false);
-    let served = tokio::spawn(async move { serve_store(&config, store, vec![], stopping).await });
+    let api = start(&config, store).expect("it starts").into();
+    let served = tokio::spawn(async move { serve_api(&config, api, vec![], stopping).await });
 
     let request = RangeRequest {
         key,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use redb::backends::FileBackend;
 use redb::{
-    Database, DatabaseError, Range, ReadOnlyTable, ReadTransaction, ReadableDatabase,
+    Database, DatabaseError, Durability, Range, ReadOnlyTable, ReadTransaction, ReadableDatabase,
     ReadableTable, StorageBackend, TableDefinition, WriteTransaction,
 };
 use rustix::fs::{FlockOperation, flock};
@@ -35,7 +35,7 @@ pub const CACHE_BYTES: usize = 128 << 20;
 /// The database file.
 #[derive(Debug)]
 pub struct Disk {
-    /// It changes when a smaller file takes the place of this one.
+    /// It changes when a smaller or a received file takes the place of this one.
     database: RwLock<Arc<Contained<Database>>>,
     /// While a snapshot takes the place of all records: the file as it was before.
     before: Mutex<Option<Contained<ReadTransaction>>>,
@@ -315,14 +315,14 @@ impl Disk {
         })
     }
 
-    /// Lets the file of another disk take the place of this one. Both must have the same content. Open views keep the old file.
+    /// Lets the file of another disk, which is at `from`, take the place of this one. Open views keep the old file.
     ///
     /// # Errors
     /// If the new file can't get the name of the old one. The store has failed if that name may not survive a crash.
-    pub fn replace(&self, by: &Self) -> Result<(), StoreError> {
+    pub fn replace(&self, by: &Self, from: &Path) -> Result<(), StoreError> {
         let path = &self.health.path;
         let failed = |error: io::Error| StoreError::of(path, "replace", redb::Error::Io(error));
-        fs::rename(&by.health.path, path).map_err(failed)?;
+        fs::rename(from, path).map_err(failed)?;
         data_dir::keep_name(path).map_err(|error| self.health.fail(failed(error)))?;
         let mut database = self
             .database
@@ -540,6 +540,17 @@ impl DiskWrite {
             meta.insert(REGISTRY, &point.registry.encode()[..])?;
             Ok(())
         })?;
+        self.finish()
+    }
+
+    /// Lets the changes take effect. They become durable with the next changes that do.
+    ///
+    /// # Errors
+    /// If the disk refuses; then nothing has changed.
+    pub fn finish_without_flush(mut self) -> Result<(), StoreError> {
+        let transaction = &mut self.transaction;
+        let unflushed = || Ok(transaction.set_durability(Durability::None)?);
+        self.health.attempt("write", unflushed)?;
         self.finish()
     }
 

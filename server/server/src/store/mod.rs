@@ -28,12 +28,14 @@ mod range;
 mod range_stream;
 mod record;
 mod registry;
+mod restore;
 mod rights;
 mod scrub;
 mod shrink;
 mod snapshot;
 mod space;
 mod span;
+mod staging;
 mod state;
 mod sum;
 #[cfg(test)]
@@ -42,13 +44,12 @@ mod walks;
 mod weight;
 
 use std::io;
-use std::mem;
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use little_raft::Position;
-use little_raft::state_machine::{LibraryState, Question};
+use little_raft::state_machine::{LibraryState, Question, Stager};
 use little_raft::{Entry, StateMachine};
 use little_raft_api::etcdserverpb::response_op::Response;
 use little_raft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnResponse};
@@ -78,13 +79,15 @@ pub use span::{Edge, one_key, span};
 use crate::command::command::Kind;
 use crate::command::{Auth, Caller, Command};
 use budget::{Budget, LIMITS};
-use disk::{Disk, DiskWrite};
+use disk::Disk;
 use health::Health;
 use index::KeyRange;
 use look::{LazyView, Look, header};
 use maintenance::{Maintenance, Signal};
 use range::{Horizon, Selection};
+use restore::Restored;
 use space::Space;
+use staging::Staging;
 use state::State;
 use walks::LongWalks;
 
@@ -111,7 +114,9 @@ pub struct Store {
     reader: Reader,
     maintenance: Maintenance,
     /// A snapshot that was read, and takes effect with the next commit.
-    restored: Option<(DiskWrite, State)>,
+    restored: Option<Restored>,
+    /// Only a store in a directory stages snapshots.
+    staging: Option<Arc<Staging>>,
 }
 
 /// A handle for reading the store; cheap to clone.
@@ -168,7 +173,7 @@ impl Store {
     /// # Errors
     /// If it is in use, damaged, of a newer format, or the disk refuses.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
-        Self::load(Disk::open(path)?, Maintenance::start)
+        Self::in_directory(Disk::open(path)?, path)
     }
 
     /// Does the same for a server, and sets space aside beside the file, for when the disk is full.
@@ -178,7 +183,13 @@ impl Store {
     pub fn open_with_reserve(path: &Path) -> Result<Self, StoreError> {
         // The reserve comes first: on a full disk, the start may need some of it.
         let space = Space::with_reserve(path);
-        Self::load(Disk::open_in(space, path)?, Maintenance::start)
+        Self::in_directory(Disk::open_in(space, path)?, path)
+    }
+
+    fn in_directory(disk: Disk, path: &Path) -> Result<Self, StoreError> {
+        let mut store = Self::load(disk, Maintenance::start)?;
+        store.staging = Some(Staging::beside(path).into());
+        Ok(store)
     }
 
     /// Creates a store in memory, for tests and simulations. Its file part changes only by [`flush`](Self::flush).
@@ -226,6 +237,7 @@ impl Store {
             maintenance: maintain(&shared),
             reader: Reader { shared },
             restored: None,
+            staging: None,
         })
     }
 
@@ -242,48 +254,8 @@ impl Store {
         maintenance::run(&self.reader.shared)
     }
 
-    /// Replaces everything: by these records, oldest first, and by `point` with all that belongs to them. It takes effect
-    /// with the next commit, like [`restore`](StateMachine::restore).
-    ///
-    /// # Errors
-    /// If a record can't be read, or the disk refuses.
-    pub fn replace(
-        &mut self,
-        point: Point,
-        records: impl Iterator<Item = io::Result<(Revision, Record)>>,
-    ) -> io::Result<()> {
-        // Only one write can be open.
-        self.restored = None;
-        let write = self.shared().disk.write()?;
-        let state = snapshot::fill(&write, point, records)?;
-        self.restored = Some((write, state));
-        Ok(())
-    }
-
     fn shared(&self) -> &Shared {
         &self.reader.shared
-    }
-
-    fn finish_restore(
-        &self,
-        write: DiskWrite,
-        mut state: State,
-        upto: Position,
-        library: &LibraryState,
-    ) -> io::Result<()> {
-        let point = state.point(upto, library);
-        let exchange = self.shared().disk.exchange(write, &point)?;
-        state.committed = point.clone();
-        state.durable = point;
-        let (revision, first_lease_end) = (state.revision, state.leases.ends.first());
-        let mut current = self.shared().write();
-        let former = mem::replace(&mut *current, state);
-        // Readers have a new state and its file, or an old state and the file as it was then.
-        drop(exchange);
-        drop(current);
-        drop(former);
-        self.shared().announce(revision, first_lease_end);
-        Ok(())
     }
 }
 
@@ -328,14 +300,19 @@ impl StateMachine for Store {
     }
 
     fn restore(&mut self, snapshot: &mut dyn io::Read) -> io::Result<()> {
-        self.restored = None;
-        let reader = SnapshotReader::begin(snapshot)?;
-        self.replace(reader.point().clone(), reader)
+        self.begin_restore(snapshot)
+    }
+
+    fn stager(&self) -> Option<Arc<dyn Stager>> {
+        Some(self.staging.clone()?)
     }
 
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        if let Some((write, state)) = self.restored.take() {
-            return self.finish_restore(write, state, upto, library);
+        if let Some(staging) = &self.staging {
+            staging.remove_to(upto.index);
+        }
+        if let Some(restored) = self.restored.take() {
+            return self.finish_restore(restored, upto, library);
         }
         if let Some(failure) = self.shared().health().failure() {
             return Err(failure.clone().into());

@@ -23,7 +23,7 @@ const SPARE_BYTES: u64 = 64 << 20;
 /// The bytes that are copied in one step. The next records wait meanwhile to be written to the file.
 const PORTION_BYTES: usize = 4 << 20;
 /// The free space that a step needs. It leaves room for what clients write.
-const ROOM_BYTES: u64 = 32 << 20;
+pub(super) const ROOM_BYTES: u64 = 32 << 20;
 /// Time after a failure before the file shrinks by itself again.
 const REST: Duration = Duration::from_secs(600);
 
@@ -122,7 +122,8 @@ fn path(shared: &Shared) -> PathBuf {
     shared.disk.health().path.with_extension("smaller")
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+/// Removes a file, if it is there.
+pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -176,7 +177,7 @@ impl Copy {
             return Ok(false);
         }
         write.commit(&old.point()?)?;
-        old.replace(&self.disk)?;
+        old.replace(&self.disk, &self.path)?;
         Ok(true)
     }
 }

@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 
 use little_raft::Snapshot;
 
-use super::disk::{DiskView, DiskWrite};
+use super::disk::DiskView;
 use super::point::Point;
 use super::record::{Record, Revision};
 use super::registry::Registry;
@@ -116,15 +116,14 @@ impl Snapshot for StoreView {
     }
 }
 
-/// Writes a state into an open write: the records, oldest first, and `point` with all that belongs to them. It takes effect
-/// when the write is committed.
+/// Builds the state of these records, oldest first, and of `point` with all that belongs to them. Gives the records to `write`, some
+/// at a time.
 pub(super) fn fill(
-    write: &DiskWrite,
     point: Point,
     records: impl Iterator<Item = io::Result<(Revision, Record)>>,
+    mut write: impl FnMut(&[(Revision, Record)]) -> io::Result<()>,
 ) -> io::Result<State> {
     let mut state = State::at(point);
-    write.clear()?;
     let mut portion = Vec::new();
     let mut portion_bytes = 0;
     for stored in records {
@@ -133,12 +132,12 @@ pub(super) fn fill(
         state.insert(revision, &record);
         portion.push((revision, record));
         if portion_bytes >= PORTION_BYTES {
-            write.insert(&portion)?;
+            write(&portion)?;
             portion.clear();
             portion_bytes = 0;
         }
     }
-    write.insert(&portion)?;
+    write(&portion)?;
     Ok(state)
 }
 
@@ -272,7 +271,7 @@ fn read_record(snapshot: &mut Summed<&mut dyn Read>) -> io::Result<Option<(Revis
         main: i64::from_le_bytes(snapshot.array()?),
         sub: u32::from_le_bytes(snapshot.array()?),
     };
-    let mut stored = Vec::new();
+    let mut stored = Vec::with_capacity(length.min(PORTION_BYTES));
     snapshot.take(length as u64).read_to_end(&mut stored)?;
     let record = Record::decode(revision, &stored)
         .ok_or_else(|| invalid("one of its records has a wrong checksum"))?;

@@ -167,6 +167,13 @@ impl State {
         }
     }
 
+    /// Gives a restored state its place in the log. Returns the point that its file must have.
+    pub fn place_at(&mut self, position: Position, library: &LibraryState) -> &Point {
+        self.committed = self.point(position, library);
+        self.durable = self.committed.clone();
+        &self.durable
+    }
+
     /// Returns what the store keeps beside its keys.
     pub fn registry(&self) -> Registry {
         Registry {

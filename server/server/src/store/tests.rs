@@ -10,6 +10,7 @@ mod raised;
 mod range_stream;
 mod rights;
 mod shrink;
+mod staging;
 mod start;
 
 use std::io;

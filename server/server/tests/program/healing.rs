@@ -3,9 +3,17 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use little_raft::heal::{Damage, Healing};
+use little_raft::{Entry, StateMachine};
+use little_raft_api::etcdserverpb::PutRequest;
+use little_raft_server::command::command::Kind;
+use little_raft_server::store::{Store, encode};
 
 use crate::common::{Server, http};
 use crate::ctl::{ctl, members, soon, until};
+use crate::kept::Disk;
 
 const VALUE: &str = "a value that is found in the files";
 const WHOLE: &str = "is whole again after";
@@ -62,6 +70,140 @@ fn a_damaged_store_is_fetched_again() {
     assert!(!metrics.contains("last_repair_timestamp_seconds 0\n"));
     three[0].kill();
     soon(&three[2].client_url, &["put", "its vote", "counts"]);
+}
+
+/// Writes until the logs no longer have the first entries. The stores are written at each stop.
+fn shorten_logs(three: &mut [Server]) {
+    for round in 0..2 {
+        for number in 0..5 {
+            soon(
+                &three[0].client_url,
+                &["put", &format!("{round}/{number}"), "x"],
+            );
+        }
+        for server in three.iter_mut() {
+            soon(&server.client_url, &["get", "key"]);
+            server.stop();
+            server.restart();
+        }
+    }
+}
+
+#[test]
+fn a_member_with_a_damaged_or_lost_store_keeps_its_vote_and_needs_no_majority() {
+    let mut three = three(&["--snapshot-count=1"]);
+    shorten_logs(&mut three);
+    three[0].kill();
+    let store = data(&three[2]).join("store.redb");
+    for (round, is_lost) in [false, true].into_iter().enumerate() {
+        soon(&three[2].client_url, &["put", "newest", &round.to_string()]);
+        three[2].stop();
+        match is_lost {
+            true => fs::remove_file(&store).expect("it is there"),
+            false => assert!(rot(&store)),
+        }
+        three[2].restart();
+        let newest = soon(
+            &three[2].client_url,
+            &["get", "newest", "--print-value-only"],
+        );
+        assert_eq!(newest.trim(), round.to_string());
+        await_whole(&three[2]);
+    }
+    assert!(three[2].said().contains("fetches the state"));
+    // The data went straight into the store. Nothing is left that `recover` could take for a copy.
+    let snapshots = fs::read_dir(data(&three[2]).join("raft/snapshots"));
+    assert_eq!(snapshots.expect("it is there").count(), 0);
+}
+
+/// The store's checksums are right, so only the comparison with the others finds that.
+#[test]
+fn a_store_that_differs_is_replaced_and_kept() {
+    let mut three = three(&[]);
+    soon(&three[2].client_url, &["get", "key"]);
+    three[2].stop();
+    let mut store = Store::open(&data(&three[2]).join("store.redb")).expect("it is whole");
+    let (position, library) = store.durable().expect("it is durable");
+    let put = encode(Kind::Put(PutRequest {
+        key: "key".into(),
+        value: "only here".into(),
+        ..PutRequest::default()
+    }));
+    assert!(store.apply(Entry::new(position, 0, &put)).is_ok());
+    store.commit(position, &library).expect("it has room");
+    drop(store);
+
+    three[2].restart();
+    // A state that hasn't changed is not compared again.
+    soon(&three[0].client_url, &["put", "later", "x"]);
+    await_whole(&three[2]);
+    assert!(data(&three[2]).join("raft/differing/store.redb").exists());
+}
+
+/// Moves a stopped server's data onto a disk of its own.
+fn mount(server: &Server, options: &str) -> Option<Disk> {
+    let (data, before) = (data(server), data(server).with_extension("before"));
+    fs::rename(&data, &before).expect("it is there");
+    let disk = Disk::at(&data, options)?;
+    let mut copy = Command::new("cp");
+    let copied = copy.arg("-a").arg(before.join(".")).arg(&data).status();
+    assert!(copied.is_ok_and(|it| it.success()));
+    Some(disk)
+}
+
+#[test]
+fn a_volume_that_is_not_mounted_is_not_taken_for_a_wiped_one() {
+    let mut three = three(&[]);
+    three[2].stop();
+    let Some(disk) = mount(&three[2], "size=1g") else {
+        return;
+    };
+    let mark = data(&three[2]).with_extension("member");
+    let before = fs::read(&mark).expect("it is there");
+    three[2].restart();
+    until("the mark to note the volume", || {
+        fs::read(&mark).expect("it is there") != before
+    });
+    three[2].stop();
+    drop(disk);
+    three[2].restart();
+    until("it to refuse", || {
+        three[2].said().contains("is none now; mount it")
+    });
+    assert!(!data(&three[2]).join("raft/identity").exists());
+}
+
+#[test]
+fn old_data_goes_early_only_if_the_disk_is_small_and_two_others_have_everything() {
+    let mut three = three(&[]);
+    three[2].stop();
+    let Some(disk) = mount(&three[2], "size=1g") else {
+        return;
+    };
+    let data = data(&three[2]);
+    let healing = Healing::new(&data).log_dir(data.join("raft"));
+    let healing = healing.state(data.join("large")).repairs_per_day(1000);
+    let stays = |bytes: u64| {
+        let large = fs::File::create(data.join("large")).expect("it is made");
+        large.set_len(bytes).expect("it has no blocks");
+        let damage = Damage::State("a test".into());
+        healing
+            .repair(&damage)
+            .expect("another member has the state");
+        let folders = fs::read_dir(data.join("raft/damaged")).expect("it is there");
+        let stays = folders.count() == 1;
+        fs::remove_dir_all(data.join("raft/damaged")).expect("it is there");
+        stays
+    };
+    soon(
+        &three[0].client_url,
+        &["put", "the others", "have a leader"],
+    );
+    assert!(stays(1 << 20));
+    until("old data to go", || !stays(2 << 30));
+    three[1].kill();
+    assert!(stays(2 << 30));
+    drop(disk);
 }
 
 #[test]

@@ -114,7 +114,9 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = self.data_loss {
             return format!("replica {id} is not yet removed, or no voter yet");
         }
-        if let Some(DataLoss::Damaged(id, _) | DataLoss::Healing(id)) = self.data_loss {
+        if let Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)) =
+            self.data_loss
+        {
             return format!("replica {id} has not healed");
         }
         if !self.clients.open.is_empty() || !self.changes.is_empty() {

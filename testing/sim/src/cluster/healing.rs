@@ -2,6 +2,7 @@
 //! replica asks any member to renew it, gives up its log after the commit, and starts empty.
 
 use std::fmt::Debug;
+use std::path::Path;
 use std::time::Duration;
 
 use little_raft::engine::{Answer, ChangeRequest, EngineInput};
@@ -25,11 +26,9 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         let Some(by) = self.other_member(id).filter(|_| self.renewal.is_none()) else {
             return;
         };
-        let old = DamagedDirectory::read(&self.seats[&id].disk.copy(), LOG_DIR.as_ref());
-        let last = old.expect("a copy has no faults").last;
         let (answer, pending) = Answer::new();
         let request = ChangeRequest {
-            changes: vec![Change::Renew(ReplicaId(id), last)],
+            changes: vec![self.renewal_of(id)],
             expecting: None,
             within: Duration::from_secs(2),
             awaits_voters: false,
@@ -37,6 +36,12 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         };
         self.renewal = Some(pending);
         self.give(by, EngineInput::ChangeMembers(Box::new(request)));
+    }
+
+    /// Returns the change that this replica's directory, or a copy of it, asks for.
+    pub(super) fn renewal_of(&self, id: u64) -> Change {
+        let old = DamagedDirectory::read(&self.seats[&id].disk.copy(), LOG_DIR.as_ref());
+        Change::Renew(ReplicaId(id), old.expect("a copy has no faults").last)
     }
 
     /// Goes on with a repair after each step.
@@ -105,9 +110,39 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         self.data_loss == Some(DataLoss::Healing(id)) && is_unbound
     }
 
-    /// Notes that a replica has found its damage, and heals.
-    pub(super) fn found_damage(&mut self, id: u64, has_state: bool) {
-        self.data_loss = Some(DataLoss::Damaged(id, has_state));
+    /// Wipes the disk of a member that has found damage, and has not begun anew yet. Returns whether there is one.
+    pub(super) fn wipe_before_repair(&mut self) -> bool {
+        let Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _)) = self.data_loss else {
+            return false;
+        };
+        self.reach("a disk was wiped before its damaged data was given up");
+        self.renewal = None;
+        self.begin_healing(id, SimDisk::default());
+        true
+    }
+
+    /// Damages the new directory of a member that heals. Returns whether this member is one.
+    pub(super) fn damage_during_repair(&mut self, id: u64) -> bool {
+        if !self.may_lose_again(id) {
+            return false;
+        }
+        self.reach("a disk was damaged during its repair");
+        self.kill(id);
+        let manifest = Path::new(LOG_DIR).join("manifest");
+        self.seats[&id].disk.lose(&manifest);
+        self.checks.lose(id);
+        self.data_loss = Some(DataLoss::Rotten(id, manifest));
+        true
+    }
+
+    /// Notes that a replica has found its damage, and heals. In some runs one with a whole log is renewed, as if its state
+    /// differed.
+    pub(super) fn found_damage(&mut self, id: u64, has_log: bool, has_state: bool) {
+        let fetches = has_log && !self.seats[&id].setup.is_witness && self.random.chance(800);
+        self.data_loss = Some(match fetches {
+            true => DataLoss::Stateless(id, has_state),
+            false => DataLoss::Damaged(id, has_state),
+        });
         self.at(MILLI, Due::Operate);
     }
 }

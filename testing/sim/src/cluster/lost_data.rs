@@ -19,6 +19,7 @@ use crate::clock::{MILLI, SECOND};
 const VOTERS_MIN: usize = 3;
 /// The directory of the log and the snapshots.
 pub(super) const LOG_DIR: &str = "replica";
+pub(super) const SNAPSHOTS_DIR: &str = "replica/snapshots";
 /// A membership change that ended longer ago than this can't have messages on their way.
 const QUIET_NANOS: u64 = 2 * SECOND;
 
@@ -29,6 +30,8 @@ pub(super) enum DataLoss {
     Rotten(u64, PathBuf),
     /// This replica has found its damage, and asks to give up its data. The flag says whether its state machine's files are whole.
     Damaged(u64, bool),
+    /// This replica has found damage to its state only, and fetches a snapshot. The flag is the same.
+    Stateless(u64, bool),
     /// This replica has begun anew, and is no voter again yet.
     Healing(u64),
     /// This replica is to be removed.
@@ -54,14 +57,17 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn can_be_spared(&self, id: u64) -> bool {
         let members = self.members();
         let is_settled = members.contains(&id) && self.is_unchanging();
-        let all_agree = members.iter().all(|member| {
-            let seat = self.seats.get(member);
-            let raft = seat.and_then(|seat| Some(seat.running.as_ref()?.raft()));
-            // A replica forgets a membership that is not durable when it crashes.
-            let raft = raft.filter(|raft| raft.durable() >= raft.committed());
-            let settled = raft.and_then(Raft::settled_membership);
-            settled.is_some_and(|settled| survives(settled, id, &members))
-        });
+        let newest = self.checks.members();
+        let knows_members = |member: &u64| match self.seats.get(member).map(|it| &it.running) {
+            Some(Some(running)) => {
+                // A replica forgets a membership that is not durable when it crashes.
+                let raft = Some(running.raft()).filter(|it| it.durable() >= it.committed());
+                raft.and_then(Raft::settled_membership) == Some(newest)
+            }
+            Some(None) => *member != id && self.seats[member].durable.look().membership() == newest,
+            None => false,
+        };
+        let all_agree = members.iter().all(knows_members) && survives(newest, id, &members);
         self.data_loss.is_none() && is_settled && all_agree
     }
 
@@ -74,6 +80,9 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
 
     /// Replaces the disk by an empty one, and starts the replica again.
     pub(super) fn wipe(&mut self, id: u64) {
+        if self.wipe_before_repair() {
+            return;
+        }
         if self.may_lose_again(id) {
             self.reach("a disk was wiped during its repair");
         } else if !self.can_be_spared(id) {
@@ -107,6 +116,12 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
 
     /// Damages data that was stored long ago. Damage to the newest write can't be told from an unfinished write.
     pub(super) fn rot(&mut self, id: u64) {
+        if self.damage_during_repair(id) {
+            return;
+        }
+        if self.random.chance(300) {
+            return self.lose_state(id);
+        }
         if !self.can_be_spared(id) {
             return;
         }
@@ -145,8 +160,10 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn give_up(&mut self, id: u64, error: &str) {
         let rotten = self.data_loss.take();
         self.data_loss = Some(DataLoss::Lost(id));
-        let has_state =
-            matches!(&rotten, Some(DataLoss::Rotten(_, path)) if path.starts_with(LOG_DIR));
+        let is_in =
+            |dir| matches!(&rotten, Some(DataLoss::Rotten(_, path)) if path.starts_with(dir));
+        let has_state = is_in(LOG_DIR);
+        let has_log = !has_state || is_in(SNAPSHOTS_DIR);
         if let Some(DataLoss::Rotten(_, path)) = rotten
             && !error.contains(&*self.known_as(id, &path).to_string_lossy())
         {
@@ -159,7 +176,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         seat.running = None;
         seat.is_gone = true;
         match seat.setup.heals {
-            true => self.found_damage(id, has_state),
+            true => self.found_damage(id, has_log, has_state),
             false => self.at(MILLI, Due::Operate),
         }
     }
@@ -182,6 +199,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         match self.data_loss {
             None | Some(DataLoss::Rotten(..) | DataLoss::Healing(_)) => return,
             Some(DataLoss::Damaged(id, _)) => self.ask_for_renewal(id),
+            Some(DataLoss::Stateless(id, has_state)) => self.fetch_state(id, has_state),
             _ if is_busy => {}
             Some(DataLoss::Lost(id)) if members.contains(&id) => {
                 self.change(id, vec![Change::Remove(ReplicaId(id))]);
@@ -252,7 +270,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
 
 /// Whether all members know each other's data directories, and enough voters are left without `id`, one of which can
 /// lead.
-fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
+pub(super) fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
     let member = |id: &u64| settled.member(ReplicaId(*id));
     let is_bound = |id: &u64| member(id).is_some_and(|it| it.directory_id.is_some());
     let mut others = settled.voters().filter(|other| other.0 != id);

@@ -17,6 +17,7 @@ mod environment;
 mod events;
 mod fault;
 mod faults;
+mod fetching;
 mod half_quorum;
 mod half_repaired;
 mod healing;

@@ -13,13 +13,13 @@ use little_raft::cluster::Message;
 use little_raft::engine::{
     Applier, ApplierConfig, ApplyWork, Begun, Engine, EngineConfig, EngineInput, FileWork, Files,
     FullSnapshot, Job, Label, LogWork, LogWriter, Opening, PieceReader, ReadTask, Reading,
-    Recording, Source, StoredPiece, save,
+    Recording, Source, SourceWanted, StoredPiece, save,
 };
 use little_raft::error::StopReason;
 use little_raft::event::{Campaign, Event, RaftEvent};
 use little_raft::record::player::Player;
 use little_raft::status::State;
-use little_raft::storage::{Base, Bootstrap, SnapshotFiles, Write};
+use little_raft::storage::{Base, Bootstrap, SnapshotFiles, Storage, Write};
 use little_raft::{ReplicaId, StateMachine};
 use little_raft_core::message::SnapshotOutcome;
 use little_raft_core::{Config, Entry, Input, Now};
@@ -63,6 +63,21 @@ pub(super) struct Setup {
     pub(super) stored_every: u64,
     /// The longest pause before a piece of a snapshot is sent. It limits the rate.
     pub(super) piece_pause_max: u64,
+}
+
+impl Setup {
+    /// Returns the replica's storage on this disk. `durable` hears what is written.
+    pub(super) fn storage(&self, disk: &SimDisk, durable: &Durable) -> Box<dyn Storage> {
+        let options = Options {
+            segment_bytes: self.segment_bytes,
+            tail_bytes: self.tail_bytes,
+        };
+        let storage = WalStorage::on(Arc::new(disk.clone()), "replica", options);
+        Box::new(Watched {
+            storage: storage.without_threads(),
+            durable: durable.clone(),
+        })
+    }
 }
 
 pub(super) struct Replica<M: StateMachine> {
@@ -162,16 +177,8 @@ impl<M: StateMachine> Replica<M> {
         config: impl FnOnce(Config) -> Config,
         now: Now,
     ) -> Result<Self, String> {
-        let options = Options {
-            segment_bytes: setup.segment_bytes,
-            tail_bytes: setup.tail_bytes,
-        };
-        let storage = WalStorage::on(Arc::new(disk.clone()), "replica", options);
-        let storage = Watched {
-            storage: storage.without_threads(),
-            durable: durable.clone(),
-        };
-        let opening = Opening::open(Box::new(storage), &setup.bootstrap, &mut machine, now)
+        let storage = setup.storage(disk, durable);
+        let opening = Opening::open(storage, &setup.bootstrap, &mut machine, now)
             .map_err(|error| error.to_string())?;
         let config = config(Config::new(opening.identity()));
         let begun = opening.begin(machine, config, setup.engine, setup.applier, now);
@@ -232,6 +239,13 @@ impl<M: StateMachine> Replica<M> {
 
     pub(super) fn digest(&self) -> Option<u64> {
         self.applier.machine().digest()
+    }
+
+    /// Returns a whole snapshot for a member that has lost its state.
+    pub(super) fn snapshot_for(&self, wanted: SourceWanted) -> Option<(Base, Vec<u8>)> {
+        let (mut source, mut stream) = (self.applier.source(wanted)?, Vec::new());
+        source.write_from(0, &mut stream).ok()?;
+        Some((source.label().base().clone(), stream))
     }
 
     /// Reads the local state, as the library does.

@@ -56,7 +56,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Plans a power cut during the start, in some cases.
-    fn endanger(&mut self, id: u64) {
+    pub(super) fn endanger(&mut self, id: u64) {
         let may_be = self.is_rough && self.faults.allows(Fault::PowerCut);
         if may_be && self.random.chance(100) {
             let after = self.random.below(20);
@@ -119,6 +119,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             self.violate("nothing is forgotten", format!("replica {id}: {what}"));
         }
         self.checks.started(id);
+        self.has_state(id);
         let start = self.seats[&id].start;
         self.say(format!("{id} starts (start {start})"));
         self.settle_in(id);

@@ -1,16 +1,18 @@
 //! A copy of a data directory that runs beside the original, on another machine. Its messages arrive, and the others send
-//! theirs to the original. All usual rules hold, and the original must not be ignored.
+//! theirs to the original. All usual rules hold, and the original must not be ignored. A copy that finds itself damaged asks for a renewal.
 
 use std::fmt::Debug;
 
-use little_raft::StateMachine;
+use little_raft::{ReplicaId, StateMachine};
 use little_raft_core::Now;
 
 use super::checks::Durable;
 use super::either::Either;
+use super::fault::Fault;
 use super::replica::Part;
 use super::world::{Due, World, time};
 use crate::clock::{Clock, MILLI, SECOND};
+use crate::report::Violation;
 
 /// The replica that runs on the copy.
 pub(super) struct Twin<M: StateMachine<Response: Debug>> {
@@ -42,6 +44,35 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
             until,
         });
         self.at(MILLI, Due::Twin);
+        if self.data_loss.is_none() && !self.may_lose_contact() && self.random.chance(500) {
+            self.let_copy_ask(id);
+        }
+    }
+
+    /// The group renews the original if that has been silent for long. It is promoted again when it is back.
+    fn let_copy_ask(&mut self, id: u64) {
+        if let Some(by) = self.other_member(id) {
+            self.reach("a copy of a directory asked for a renewal");
+            self.propose_change(by, vec![self.renewal_of(id)], None);
+        }
+    }
+
+    /// Checks in a healthy group that a copy's request changes nothing.
+    pub(super) fn refuse_a_copy(&mut self) -> Result<(), Violation> {
+        let is_voter = |id: &u64| self.checks.members().is_voter(ReplicaId(*id));
+        let follows = |id: &u64| is_voter(id) && self.leader() != Some(*id);
+        let original = self.members().into_iter().find(follows);
+        let Some(id) = original.filter(|_| self.faults.allows(Fault::Twin)) else {
+            return Ok(());
+        };
+        self.let_copy_ask(id);
+        let votes = |world: &Self| world.checks.members().is_voter(ReplicaId(id));
+        self.step_until(|world| world.changes.is_empty() || !votes(world))?;
+        if !votes(self) {
+            let text = format!("replica {id} has lost its vote, because its copy has asked");
+            self.violate("a member that answers is not renewed", text);
+        }
+        self.check()
     }
 
     /// Lets the copy do what is due. It hears nobody, so it only asks for votes.

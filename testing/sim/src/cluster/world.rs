@@ -282,6 +282,8 @@ impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
         self.settle()?;
         self.renew_while_one_is_away()?;
         self.settle()?;
+        self.refuse_a_copy()?;
+        self.settle()?;
         self.replace_what_is_read()?;
         self.settle()?;
         self.read_with_half_a_quorum()?;

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use little_raft_core::{Apply, Base, Entry as LogEntry, Position, Question, ReplicaId};
@@ -93,6 +93,8 @@ pub enum ApplyWork<M: StateMachine> {
     Question(Question),
     /// Find a snapshot for a follower, or make one.
     Source(SourceWanted),
+    /// Find a snapshot for a member that fetches it before its start. Dropping the sender says that there is none.
+    Fetch(SourceWanted, mpsc::Sender<Source<M::Snapshot>>),
     /// A user wants a snapshot of all that is applied.
     Snapshot(Answer<u64, SnapshotError>),
     /// A snapshot was saved, or could not be: the next may be taken.
@@ -195,6 +197,7 @@ impl<M: StateMachine> Applier<M> {
             observer: None,
         };
         applier.plan_next();
+        applier.remove_staged();
         applier
     }
 
@@ -233,15 +236,15 @@ impl<M: StateMachine> Applier<M> {
                 done.answered = Some((question, answer));
             }
             ApplyWork::Source(wanted) => match self.source(wanted) {
-                Ok(source) => done.job = Some(Job::Serve(wanted.to, source)),
-                Err(error) => {
-                    self.warn(format!(
-                        "no snapshot could be made for {}: {error}",
-                        wanted.to
-                    ));
-                    done.source_failed = Some(wanted.to);
-                }
+                Some(source) => done.job = Some(Job::Serve(wanted.to, source)),
+                None => done.source_failed = Some(wanted.to),
             },
+            ApplyWork::Fetch(wanted, found) => {
+                if let Some(source) = self.source(wanted) {
+                    // The member may have given up.
+                    drop(found.send(source));
+                }
+            }
             ApplyWork::Snapshot(answer) => match self.state.is_durable() {
                 true => answer.send(Err(SnapshotError::Durable)),
                 false => {
@@ -407,6 +410,7 @@ impl<M: StateMachine> Applier<M> {
             false => self.newest = Some(base.clone()),
         }
         self.plan_next();
+        self.remove_staged();
         self.show();
         (self.since_count, self.since_bytes) = (0, 0);
         self.covered = base.position.index;
@@ -422,14 +426,15 @@ impl<M: StateMachine> Applier<M> {
         })
     }
 
-    /// Prefers a saved snapshot: other replicas have the same bytes, and can continue a broken transfer.
-    fn source(&self, wanted: SourceWanted) -> io::Result<Source<M::Snapshot>> {
+    /// Returns a snapshot for another replica, or warns that there is none. Prefers a saved snapshot: other replicas have the same
+    /// bytes, and can continue a broken transfer.
+    pub fn source(&self, wanted: SourceWanted) -> Option<Source<M::Snapshot>> {
         let reaches = |at: Position| at.index >= wanted.index_min;
         let does = |base: &&Base| reaches(base.position) && Some(base.position) != wanted.except;
         if let Some(base) = self.newest.as_ref().filter(does) {
             let opened = self.snapshots.open(base.position).map_err(io::Error::other);
             match opened.and_then(|stream| Source::kept(base.clone(), stream)) {
-                Ok(source) => return Ok(source),
+                Ok(source) => return Some(source),
                 Err(error) => {
                     let at = base.position;
                     self.warn(format!(
@@ -438,8 +443,12 @@ impl<M: StateMachine> Applier<M> {
                 }
             }
         }
-        let view = self.state.snapshot()?;
-        Ok(Source::made(self.state.base(), wanted.number, view))
+        let warn = |error: &io::Error| {
+            let to = wanted.to;
+            self.warn(format!("no snapshot could be made for {to}: {error}"));
+        };
+        let view = self.state.snapshot().inspect_err(warn).ok()?;
+        Some(Source::made(self.state.base(), wanted.number, view))
     }
 
     fn warn(&self, text: String) {
@@ -463,6 +472,19 @@ impl<M: StateMachine> Applier<M> {
         (self.since_count, self.since_bytes) = (0, 0);
         let durable = self.state.machine.durable()?.0.index;
         self.covered = durable;
+        self.remove_received(durable);
+        Some(durable)
+    }
+
+    /// The snapshot of staged data has only its name. Once that data is the machine's state, nobody must take the snapshot for a copy.
+    fn remove_staged(&mut self) {
+        let machine = &self.state.machine;
+        if let Some((durable, _)) = machine.stager().and_then(|_| machine.durable()) {
+            self.remove_received(durable.index);
+        }
+    }
+
+    fn remove_received(&mut self, durable: u64) {
         if self.received.take_if(|at| *at <= durable).is_some() {
             if let Err(error) = self.snapshots.remove_to(durable) {
                 self.warn(format!(
@@ -470,7 +492,6 @@ impl<M: StateMachine> Applier<M> {
                 ));
             }
         }
-        Some(durable)
     }
 
     /// Decides from the size of the newest snapshot when the next is due.

@@ -36,7 +36,8 @@ pub struct StoredPiece {
 /// Does the work.
 pub struct Files {
     reader: Arc<dyn LogReader>,
-    snapshots: Arc<dyn SnapshotFiles>,
+    /// Takes the snapshots that arrive.
+    pub(crate) snapshots: Arc<dyn SnapshotFiles>,
     /// The snapshot that arrives. There is one at a time: another one replaces it.
     receiving: Option<Receiving>,
     /// Hears what fails.
@@ -70,6 +71,11 @@ impl Files {
             FileWork::Fetch(fetch) => EngineInput::Raft(self.fetch(&fetch)),
             FileWork::Piece(from, piece) => EngineInput::PieceStored(self.receive(from, &piece)),
         }
+    }
+
+    /// Frees what an unfinished snapshot holds. If it is saved as it arrives, it can still go on later.
+    pub(crate) fn pause_snapshot(&mut self) {
+        self.receiving = None;
     }
 
     fn fetch(&mut self, fetch: &Fetch) -> Input {

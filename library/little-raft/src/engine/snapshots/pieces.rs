@@ -1,6 +1,6 @@
 //! A snapshot as a stream of pieces, with a checksum over all of them at its end.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 
 use bytes::Bytes;
 use little_raft_core::Codec;
@@ -12,6 +12,8 @@ use crate::state_machine::{Snapshot, StateMachine};
 const MAGIC: [u8; 4] = *b"LRS1";
 /// How long its checksum is, at the very end.
 pub const TRAILER_BYTES: usize = 4;
+const COPY_BYTES: usize = 256 << 10;
+const CHECKSUM_DIFFERS: &str = "the snapshot is damaged: its checksum differs";
 
 /// A view of all that is replicated. As a stream: magic, length of the sessions, sessions, the machine's bytes, and the
 /// CRC-32C of it all, so that what arrives is checked end to end. What is saved and what is sent are the same bytes.
@@ -44,11 +46,30 @@ pub fn restore<M: StateMachine>(
     machine: &mut M,
     stream: impl Read + Send + 'static,
 ) -> io::Result<Sessions> {
+    let (sessions, ()) = read_with(stream, |state| machine.restore(state))?;
+    Ok(sessions)
+}
+
+/// Reads a [`FullSnapshot`], and checks all of it. Returns the sessions, and what `read` has made of the machine's bytes.
+pub(crate) fn read_with<T>(
+    stream: impl Read + Send + 'static,
+    read: impl FnOnce(&mut dyn Read) -> io::Result<T>,
+) -> io::Result<(Sessions, T)> {
     let mut stream = TrailerReader::new(Box::new(stream));
     let sessions = read_sessions(&mut stream)?;
-    machine.restore(&mut stream)?;
+    let state = read(&mut stream)?;
     stream.verify()?;
-    Ok(sessions)
+    Ok((sessions, state))
+}
+
+/// Copies a stream to its end, and checks that it was a whole [`FullSnapshot`].
+pub(crate) fn copy_whole(stream: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {
+    let mut out = Summed { out, checksum: 0 };
+    io::copy(&mut BufReader::with_capacity(COPY_BYTES, stream), &mut out)?;
+    match is_whole(out.checksum) {
+        true => Ok(()),
+        false => Err(invalid(CHECKSUM_DIFFERS)),
+    }
 }
 
 fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
@@ -113,7 +134,7 @@ impl TrailerReader {
         if trailer == Some(self.checksum.to_le_bytes()) {
             Ok(())
         } else {
-            Err(invalid("the snapshot is damaged: its checksum differs"))
+            Err(invalid(CHECKSUM_DIFFERS))
         }
     }
 

@@ -58,8 +58,8 @@ pub fn recover<M: StateMachine>(
         let damage = damage_of(files, begins);
         return Err(StartError::Damaged(format!(
             "the log begins after {begins}, but the newest state is from {ends}: a snapshot is missing or damaged \
-             ({damage}); while a majority of the others is up, it heals by itself, or else remove this replica from its group, move \
-             its data aside and add it anew; otherwise keep all directories, and recover the group or restore a backup"
+             ({damage}); while another member has the state, it heals by itself, or else remove this replica from its group, \
+             move its data aside and add it anew; otherwise keep all directories, and recover the group or restore a backup"
         )));
     }
     let reset = (restored.term_at(at.position.index) != Some(at.position.term))
@@ -122,7 +122,13 @@ fn restore_newest<M: StateMachine>(
         return Ok(None);
     };
     let stream = files.open(base.position)?;
-    let sessions = pieces::restore(machine, stream).map_err(StartError::Machine)?;
+    let sessions = match pieces::restore(machine, stream) {
+        // The snapshot names data that the machine has staged, and that is gone.
+        Err(error) if error.kind() == io::ErrorKind::NotFound && machine.stager().is_some() => {
+            return Ok(None);
+        }
+        restored => restored.map_err(StartError::Machine)?,
+    };
     machine
         .commit(base.position, &LibraryState::new(base, &sessions))
         .map_err(StartError::Machine)?;

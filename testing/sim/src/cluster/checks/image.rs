@@ -125,7 +125,7 @@ impl Image {
     }
 
     /// Returns the membership in force, which is the newest in the log.
-    pub(super) fn membership(&self) -> &Membership {
+    pub(in crate::cluster) fn membership(&self) -> &Membership {
         let newest = self.changes.last_key_value();
         newest.map_or(&self.base.membership, |(_, membership)| membership)
     }

@@ -125,6 +125,13 @@ impl Checks {
         }
     }
 
+    /// Notes that a replica's log was whole, and that it has its state again.
+    pub(super) fn regain(&mut self, id: u64) {
+        if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
+            known.is_lost = false;
+        }
+    }
+
     /// Whether the group may count on data that this replica has lost.
     pub(super) fn is_lost(&self, id: u64) -> bool {
         self.replicas

@@ -1,0 +1,97 @@
+//! The requests of a member that heals and doesn't run. The errors are for people.
+
+use std::io::{self, Read};
+use std::time::Duration;
+
+use little_raft_core::message::InstallSnapshot;
+use little_raft_core::{Base, Identity, Position};
+
+use super::request::{About, Request};
+use super::{Client, after, read};
+
+/// A replica that has not answered after this time counts as down.
+const PROBE: Duration = Duration::from_secs(2);
+
+impl Client {
+    /// Asks the group to let this member only learn, until that is committed.
+    pub(crate) fn renew(
+        &self,
+        member: &Identity,
+        directory_ids: Vec<u64>,
+        last: Position,
+        within: Duration,
+    ) -> Result<(), String> {
+        let (cluster, id) = (member.cluster, member.replica);
+        let request = Request::Renew {
+            cluster,
+            id,
+            directory_ids,
+            last,
+        };
+        let renewed = self.repeat(&request, after(within));
+        renewed.map(drop).map_err(|failure| failure.to_string())
+    }
+
+    /// Asks one replica once about itself.
+    pub(crate) fn about(&self) -> Option<About> {
+        read(self.connections.call(&Request::About, after(PROBE)).ok()?).ok()
+    }
+
+    /// Whether one replica has applied all that its group had committed when it was asked. We ask for the members, because that
+    /// reply waits for a read barrier.
+    pub(crate) fn has_everything(&self) -> bool {
+        let reply = self.connections.call(&Request::Members, after(PROBE));
+        reply.is_ok()
+    }
+
+    /// Begins to read a snapshot of one replica for this member. The snapshot reaches `index_min`.
+    pub(crate) fn download<'a>(
+        &'a self,
+        member: &'a Identity,
+        index_min: u64,
+    ) -> io::Result<(Base, Download<'a>)> {
+        let piece = self.piece(member, Some(index_min))?;
+        let base = piece.base.clone();
+        let download = Download {
+            client: self,
+            member,
+            piece,
+        };
+        Ok((base, download))
+    }
+
+    fn piece(&self, member: &Identity, index_min: Option<u64>) -> io::Result<InstallSnapshot> {
+        let request = Request::Piece {
+            cluster: member.cluster,
+            id: member.replica,
+            index_min,
+        };
+        let reply = self.connections.call(&request, after(Duration::MAX));
+        read(reply.map_err(io::Error::other)?).map_err(io::Error::other)
+    }
+}
+
+/// The bytes of a snapshot that another replica gives.
+pub(crate) struct Download<'a> {
+    client: &'a Client,
+    member: &'a Identity,
+    /// The part of the last piece that is not read yet.
+    piece: InstallSnapshot,
+}
+
+impl Read for Download<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.piece.data.is_empty() && !self.piece.done {
+            let next = self.client.piece(self.member, None)?;
+            let place = |it: &InstallSnapshot| (it.base.position, it.content, it.offset);
+            if place(&next) != place(&self.piece) {
+                return Err(io::Error::other("a piece of another snapshot has come"));
+            }
+            self.piece = next;
+        }
+        let count = out.len().min(self.piece.data.len());
+        out[..count].copy_from_slice(&self.piece.data.split_to(count));
+        self.piece.offset = self.piece.offset.saturating_add(count as u64);
+        Ok(count)
+    }
+}

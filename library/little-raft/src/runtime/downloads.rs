@@ -1,0 +1,97 @@
+//! Gives a snapshot, piece by piece, to a member that has lost its state and doesn't run yet (`heal/fetch.rs`). Any full replica does that.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use little_raft_core::ReplicaId;
+use little_raft_core::message::InstallSnapshot;
+
+use super::Runtime;
+use super::stop::lock;
+use crate::engine::{ApplyWork, PieceWriter, Source, SourceWanted};
+use crate::identity::random;
+use crate::state_machine::{Snapshot, StateMachine};
+
+/// A snapshot is given up if its next piece isn't asked for within this time.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// A request for the next piece: the place for the answer.
+type Wanted = Sender<InstallSnapshot>;
+
+/// The snapshot that each member fetches. `None` once the replica has stopped.
+pub(super) struct Downloads(Mutex<Option<BTreeMap<ReplicaId, Sender<Wanted>>>>);
+
+impl Downloads {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(Some(BTreeMap::new())))
+    }
+
+    /// Lets the threads of all downloads end.
+    pub(super) fn close(&self) {
+        *lock(&self.0) = None;
+    }
+}
+
+impl<M: StateMachine> Runtime<M> {
+    /// Begins a download for this member, in place of an earlier one. Returns `None` if there is no snapshot within `time`.
+    pub(crate) fn begin_download(
+        self: &Arc<Self>,
+        to: ReplicaId,
+        index_min: u64,
+        time: Duration,
+    ) -> Option<()> {
+        let wanted = SourceWanted {
+            to,
+            number: random(),
+            index_min,
+            except: None,
+        };
+        let (found, source) = channel();
+        self.apply.offer(ApplyWork::Fetch(wanted, found), 0).ok()?;
+        let source = source.recv_timeout(time).ok()?;
+
+        let (requests, wanted) = channel();
+        let mut downloads = lock(&self.downloads.0);
+        downloads.as_mut()?.insert(to, requests);
+        let started = self.spawn("raft-download", move |runtime| {
+            match read_pieces(source, runtime.piece_bytes, &wanted) {
+                Err(error) if error.kind() != io::ErrorKind::ConnectionAborted => {
+                    let text = format!("a snapshot for {to} can't be read: {error}");
+                    runtime.observer.warn(text);
+                }
+                _ => {}
+            }
+            Ok(())
+        });
+        started.ok()
+    }
+
+    /// Returns the next piece of this member's download, if there is one within `time`.
+    pub(crate) fn next_piece(&self, to: ReplicaId, time: Duration) -> Option<InstallSnapshot> {
+        let (wanted, piece) = channel();
+        let requests = lock(&self.downloads.0).as_ref()?.get(&to)?.clone();
+        requests.send(wanted).ok()?;
+        drop(requests);
+        piece.recv_timeout(time).ok()
+    }
+}
+
+/// Reads each piece while the one before it is on its way.
+fn read_pieces<V: Snapshot>(
+    mut source: Source<V>,
+    piece_bytes: usize,
+    wanted: &Receiver<Wanted>,
+) -> io::Result<()> {
+    let label = source.label().clone();
+    let hand_on = |offset, data: Vec<u8>, done| {
+        let answer = wanted.recv_timeout(IDLE_MAX).ok();
+        let sent = answer.and_then(|it| it.send(label.piece(offset, data.into(), done)).ok());
+        sent.ok_or(io::ErrorKind::ConnectionAborted.into())
+    };
+    let mut writer = PieceWriter::new(0, piece_bytes, hand_on);
+    source.write_from(0, &mut writer)?;
+    writer.finish()
+}

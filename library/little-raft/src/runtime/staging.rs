@@ -1,0 +1,143 @@
+//! Hands a snapshot to the state machine's [`Stager`] while it arrives, so that its data is written only once.
+//!
+//! The storage gets a small snapshot in its place: the sessions, and the name that the stager has given to the data. So the rest of the
+//! library sees an ordinary snapshot, which is durable before the log begins after it (rule 10). It is never sent to another replica,
+//! because a durable machine sends only views of its state.
+
+use std::io::{self, Read, Write};
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread::{self, JoinHandle};
+
+use bytes::Bytes;
+use little_raft_core::{Base, Codec, Position};
+
+use crate::engine::{FullSnapshot, read_with};
+use crate::error::StorageError;
+use crate::state_machine::{Stager, StateMachine};
+use crate::storage::{self, SnapshotFiles, SnapshotSink, SnapshotStream};
+
+/// The most pieces that wait for the stager (rule 12). The sender waits for room.
+const PIECES_MAX: usize = 32;
+
+/// Returns the files into which the snapshots of other replicas go: through the machine's stager, if it has one.
+pub(crate) fn staged<M: StateMachine>(
+    files: Arc<dyn SnapshotFiles>,
+    machine: &M,
+) -> Arc<dyn SnapshotFiles> {
+    match machine.stager().filter(|_| machine.durable().is_some()) {
+        Some(stager) => Arc::new(StagedFiles { files, stager }),
+        None => files,
+    }
+}
+
+struct StagedFiles {
+    files: Arc<dyn SnapshotFiles>,
+    stager: Arc<dyn Stager>,
+}
+
+impl SnapshotFiles for StagedFiles {
+    fn create(&self, base: &Base) -> Result<Box<dyn SnapshotSink>, StorageError> {
+        let (pieces, arriving) = sync_channel(PIECES_MAX);
+        let (stager, position) = (self.stager.clone(), base.position);
+        let stage = move || {
+            let stream = PieceStream {
+                arriving,
+                piece: Bytes::new(),
+            };
+            let (sessions, view) = read_with(stream, |state| stager.stage(position, state))?;
+            let sessions = sessions.to_bytes();
+            Ok(FullSnapshot { sessions, view })
+        };
+        let thread = thread::Builder::new().name("raft-stage".into());
+        let thread = thread.spawn(stage).map_err(StorageError::fatal)?;
+        Ok(Box::new(StagingSink {
+            files: self.files.clone(),
+            base: base.clone(),
+            running: Some((pieces, thread)),
+        }))
+    }
+
+    fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
+        self.files.open(position)
+    }
+
+    fn positions(&self) -> Vec<Position> {
+        self.files.positions()
+    }
+
+    fn remove_to(&self, index: u64) -> Result<(), StorageError> {
+        self.files.remove_to(index)
+    }
+}
+
+/// The small snapshot that stands for staged data.
+type Staged = io::Result<FullSnapshot<Vec<u8>>>;
+
+struct StagingSink {
+    files: Arc<dyn SnapshotFiles>,
+    base: Base,
+    running: Option<(SyncSender<Bytes>, JoinHandle<Staged>)>,
+}
+
+impl StagingSink {
+    /// Ends the stream, and waits for the stager.
+    fn end(&mut self) -> Staged {
+        let (pieces, thread) = self.running.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        drop(pieces);
+        thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+    }
+}
+
+impl Write for StagingSink {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let (pieces, _) = self.running.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
+        match pieces.send(Bytes::copy_from_slice(data)) {
+            Ok(()) => Ok(data.len()),
+            // The thread reads to the end unless it fails.
+            Err(_) => self.end().and(Err(io::ErrorKind::BrokenPipe.into())),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl SnapshotSink for StagingSink {
+    fn finish(mut self: Box<Self>) -> Result<(), StorageError> {
+        let mut staged = self.end().map_err(StorageError::fatal)?;
+        storage::save(&*self.files, &self.base, &mut staged)
+    }
+}
+
+impl Drop for StagingSink {
+    /// The stager finds its stream cut short, and removes what it has. The next snapshot begins only after that.
+    fn drop(&mut self) {
+        if let Some((pieces, thread)) = self.running.take() {
+            drop(pieces);
+            drop(thread.join());
+        }
+    }
+}
+
+/// The pieces as one stream. It ends when their sender is dropped.
+struct PieceStream {
+    arriving: Receiver<Bytes>,
+    piece: Bytes,
+}
+
+impl Read for PieceStream {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() {
+            match self.arriving.recv() {
+                Ok(piece) => self.piece = piece,
+                Err(_) => return Ok(0),
+            }
+        }
+        let count = out.len().min(self.piece.len());
+        out[..count].copy_from_slice(&self.piece.split_to(count));
+        Ok(count)
+    }
+}

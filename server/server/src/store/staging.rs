@@ -1,0 +1,153 @@
+//! Writes a snapshot into a new file of the store while it arrives. That file later takes the old one's place, so a member that lags
+//! writes its data only once.
+//!
+//! ```text
+//!   arriving.redb  --complete and flushed-->  received-INDEX-NUMBER.redb  --restored and committed-->  store.redb
+//! ```
+//!
+//! The library keeps the name `received-…` in place of the snapshot. After a crash, it restores that name again.
+
+use std::fs;
+use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use little_raft::Position;
+use little_raft::state_machine::Stager;
+
+use super::disk::Disk;
+use super::error::StoreError;
+use super::shrink::{ROOM_BYTES, remove};
+use super::snapshot::{SnapshotReader, fill};
+use super::state::State;
+use crate::data_dir;
+
+/// A name of a received file begins like this. The bytes of a real snapshot never do.
+pub(super) const RECEIVED: &str = "received";
+const ARRIVING: &str = "arriving.redb";
+
+/// The snapshots that have arrived in the store's directory.
+pub(super) struct Staging {
+    dir: PathBuf,
+    received: Mutex<Vec<Received>>,
+}
+
+/// A whole snapshot in a file of its own.
+struct Received {
+    name: String,
+    /// The last entry that it covers.
+    index: u64,
+    /// The open file with its state. After a restart, they are read when they are needed.
+    loaded: Option<(Disk, State)>,
+}
+
+/// A received file that is about to take the old one's place.
+pub(super) struct NewFile {
+    pub(super) path: PathBuf,
+    pub(super) disk: Disk,
+    pub(super) state: State,
+}
+
+impl Staging {
+    /// Finds the files that were received beside the store's file, and removes one that is incomplete.
+    pub(super) fn beside(store: &Path) -> Self {
+        let dir = store.with_file_name(".");
+        // If that fails, so does the next snapshot, and says why.
+        drop(remove(&dir.join(ARRIVING)));
+        let files = fs::read_dir(&dir).into_iter().flatten().flatten();
+        let names = files.filter_map(|file| file.file_name().into_string().ok());
+        let received = names.filter_map(|name| {
+            Some(Received {
+                index: index_in(&name)?,
+                name,
+                loaded: None,
+            })
+        });
+        let received = Mutex::new(received.collect());
+        Self { dir, received }
+    }
+
+    /// Takes the received file of this name.
+    ///
+    /// # Errors
+    /// [`ErrorKind::NotFound`] if it is gone or damaged, and the errors of the disk.
+    pub(super) fn take(&self, name: &str) -> io::Result<NewFile> {
+        let path = self.dir.join(name);
+        let missing = |why| io::Error::new(ErrorKind::NotFound, why);
+        let found = self.received().extract_if(.., |it| it.name == name).next();
+        let found = found.ok_or_else(|| missing(format!("{} is gone", path.display())))?;
+        match found.loaded.map_or_else(|| load(&path), Ok) {
+            Ok((disk, state)) => Ok(NewFile { path, disk, state }),
+            Err(damage @ StoreError::Damaged { .. }) => {
+                remove(&path)?;
+                Err(missing(damage.to_string()))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Removes the received files that have no entry after this index.
+    pub(super) fn remove_to(&self, index: u64) {
+        self.remove_if(|it| it.index <= index);
+    }
+
+    fn remove_if(&self, is_useless: impl Fn(&Received) -> bool) {
+        for old in self.received().extract_if(.., |it| is_useless(it)) {
+            // The next start tries again.
+            drop(remove(&self.dir.join(old.name)));
+        }
+    }
+
+    fn received(&self) -> MutexGuard<'_, Vec<Received>> {
+        self.received.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Stager for Staging {
+    fn stage(&self, position: Position, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
+        // The start has taken the file that it needed. Others from before it would only fill the disk.
+        self.remove_if(|it| it.loaded.is_none());
+        let arriving = self.dir.join(ARRIVING);
+        remove(&arriving)?;
+        let loaded = write(&arriving, snapshot).inspect_err(|_| drop(remove(&arriving)))?;
+        // The same snapshot may come again while this one takes the old file's place.
+        let number = getrandom::u64().map_err(io::Error::other)?;
+        let name = format!("{RECEIVED}-{}-{number:x}.redb", position.index);
+        data_dir::rename(&arriving, &self.dir.join(&name))?;
+        self.received().push(Received {
+            name: name.clone(),
+            index: position.index,
+            loaded: Some(loaded),
+        });
+        Ok(name.into())
+    }
+}
+
+/// Writes a snapshot into a new file, durably.
+fn write(path: &Path, snapshot: &mut dyn Read) -> io::Result<(Disk, State)> {
+    let reader = SnapshotReader::begin(snapshot)?;
+    let point = reader.point().clone();
+    let disk = Disk::open(path)?;
+    let state = fill(point.clone(), reader, |portion| {
+        if !disk.space().has_unreserved(ROOM_BYTES) {
+            return Err(ErrorKind::StorageFull.into());
+        }
+        let write = disk.write()?;
+        write.insert(portion)?;
+        Ok(write.finish_without_flush()?)
+    })?;
+    disk.write()?.commit(&point)?;
+    Ok((disk, state))
+}
+
+fn load(path: &Path) -> Result<(Disk, State), StoreError> {
+    let disk = Disk::open(path)?;
+    let state = State::load(&disk)?;
+    Ok((disk, state))
+}
+
+/// Returns the index in the name of a received file.
+fn index_in(name: &str) -> Option<u64> {
+    let numbers = name.strip_prefix(RECEIVED)?.strip_suffix(".redb")?;
+    numbers.split('-').nth(1)?.parse().ok()
+}

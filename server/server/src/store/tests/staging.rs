@@ -1,0 +1,143 @@
+//! A snapshot goes into a file of its own while it arrives, and that file takes the store's place.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+
+use super::*;
+
+/// The position of the snapshot.
+const AT: Position = Position::new(3, 1);
+
+/// Returns a snapshot of three keys, and their hash.
+fn snapshot() -> (Vec<u8>, u32) {
+    let mut other = Driven::in_memory();
+    for key in ["a", "b", "c"] {
+        other.apply(put(key, "of the snapshot")).unwrap();
+    }
+    let mut bytes = Vec::new();
+    other
+        .store
+        .snapshot()
+        .unwrap()
+        .write_to(&mut bytes)
+        .unwrap();
+    (bytes, other.reader().hash().unwrap())
+}
+
+/// Opens a store with one key.
+fn lagging(folder: &Folder) -> Driven {
+    let mut driven = Driven::new(Store::open(&folder.file()).unwrap());
+    driven.apply(put("old", "x")).unwrap();
+    driven.store.flush().unwrap();
+    driven
+}
+
+fn reopen(driven: Driven, folder: &Folder) -> Driven {
+    drop(driven);
+    Driven::new(Store::open(&folder.file()).unwrap())
+}
+
+fn stage(driven: &Driven, mut snapshot: &[u8]) -> io::Result<String> {
+    let name = driven.store.stager().unwrap().stage(AT, &mut snapshot)?;
+    Ok(String::from_utf8(name).unwrap())
+}
+
+fn install(driven: &mut Driven, name: &str) -> io::Result<()> {
+    driven.store.restore(&mut name.as_bytes())?;
+    driven.index = AT.index;
+    driven.commit();
+    Ok(())
+}
+
+fn files(folder: &Folder) -> Vec<PathBuf> {
+    let files = fs::read_dir(&folder.0).unwrap();
+    files.map(|file| file.unwrap().path()).collect()
+}
+
+fn keys(driven: &Driven) -> i64 {
+    driven.reader().range(&all()).unwrap().0.count
+}
+
+#[test]
+fn the_file_that_arrives_becomes_the_store_also_after_a_restart() {
+    for restarts in [false, true] {
+        let (folder, (snapshot, hash)) = (Folder::new("staged"), snapshot());
+        let mut driven = lagging(&folder);
+        let name = stage(&driven, &snapshot).unwrap();
+        let inode = |path: PathBuf| fs::metadata(path).unwrap().ino();
+        let arrived = inode(folder.0.join(&name));
+        if restarts {
+            driven = reopen(driven, &folder);
+        }
+        assert_eq!(keys(&driven), 1);
+        let mut view = driven.store.snapshot().unwrap();
+
+        install(&mut driven, &name).unwrap();
+        assert_eq!(driven.reader().hash().unwrap(), hash);
+        assert_eq!(inode(folder.file()), arrived);
+        assert_eq!(files(&folder), [folder.file()]);
+        // The view still has its own file.
+        view.write_to(&mut io::sink()).unwrap();
+        drop(view);
+
+        driven = reopen(driven, &folder);
+        assert_eq!(driven.store.durable().unwrap().0, AT);
+        driven.apply(put("later", "x")).unwrap();
+        assert_eq!(keys(&reopen(driven, &folder)), 4);
+    }
+}
+
+#[test]
+fn a_snapshot_that_breaks_off_leaves_nothing() {
+    let (folder, (snapshot, _)) = (Folder::new("staged-broken"), snapshot());
+    let driven = lagging(&folder);
+    assert!(stage(&driven, &snapshot[..snapshot.len() - 1]).is_err());
+    assert_eq!(files(&folder), [folder.file()]);
+
+    fs::write(folder.0.join("arriving.redb"), "left by a crash").unwrap();
+    assert_eq!(keys(&reopen(driven, &folder)), 1);
+    assert_eq!(files(&folder), [folder.file()]);
+}
+
+#[test]
+fn a_received_file_goes_when_the_store_has_caught_up_without_it() {
+    let (folder, (snapshot, _)) = (Folder::new("staged-unused"), snapshot());
+    let mut driven = lagging(&folder);
+    let name = stage(&driven, &snapshot).unwrap();
+    driven.apply(put("second", "x")).unwrap();
+    assert!(folder.0.join(&name).exists());
+    driven.apply(put("third", "x")).unwrap();
+    assert_eq!(files(&folder), [folder.file()]);
+    let gone = install(&mut driven, &name).unwrap_err();
+    assert_eq!(gone.kind(), ErrorKind::NotFound);
+}
+
+#[test]
+fn a_received_file_that_has_rotted_counts_as_gone() {
+    let (folder, (snapshot, _)) = (Folder::new("staged-rotten"), snapshot());
+    let driven = lagging(&folder);
+    let name = stage(&driven, &snapshot).unwrap();
+    let mut driven = reopen(driven, &folder);
+    let mut bytes = fs::read(folder.0.join(&name)).unwrap();
+    for at in 0..bytes.len() {
+        if bytes[at..].starts_with(b"of the snapshot") {
+            bytes[at] ^= 1;
+        }
+    }
+    fs::write(folder.0.join(&name), bytes).unwrap();
+    let gone = install(&mut driven, &name).unwrap_err();
+    assert_eq!(gone.kind(), ErrorKind::NotFound, "{gone}");
+    assert_eq!(keys(&driven), 1);
+}
+
+/// The process has ended before the library had saved the first file's name.
+#[test]
+fn a_file_that_the_start_has_not_taken_makes_room_for_the_next() {
+    let (folder, (snapshot, _)) = (Folder::new("staged-orphan"), snapshot());
+    let driven = lagging(&folder);
+    let orphan = stage(&driven, &snapshot).unwrap();
+    let driven = reopen(driven, &folder);
+    stage(&driven, &snapshot).unwrap();
+    assert!(!folder.0.join(orphan).exists());
+}

@@ -1,0 +1,109 @@
+//! A member whose state is damaged keeps its log and its vote. It fetches a snapshot from any member before it starts.
+
+use std::fmt::Debug;
+use std::path::PathBuf;
+
+use little_raft::engine::{MissingState, SnapshotRefused, SourceWanted};
+use little_raft::{ReplicaId, StateMachine};
+
+use super::disk::MACHINE_DIR;
+use super::either::Either;
+use super::lost_data::{DataLoss, SNAPSHOTS_DIR, survives};
+use super::world::World;
+
+impl<M: StateMachine<Response: Debug>> World<'_, M> {
+    /// Removes the snapshots and the state machine's files. The other members may be in any condition: this one forgets no promise.
+    pub(super) fn lose_state(&mut self, id: u64) {
+        let members = self.members();
+        let is_full = members.contains(&id) && !self.seats[&id].setup.is_witness;
+        let is_spared = is_full && survives(self.checks.members(), id, &members);
+        let is_calm = self.data_loss.is_none() && self.is_unchanging();
+        if !is_spared || !is_calm || !self.seats[&id].setup.heals {
+            return;
+        }
+        self.say(format!("{id} loses its state"));
+        self.end(id);
+        let disk = &self.seats[&id].disk;
+        disk.survive_kill();
+        let is_state =
+            |path: &PathBuf| path.starts_with(SNAPSHOTS_DIR) || path.starts_with(MACHINE_DIR);
+        let paths = disk.paths().into_iter().filter(is_state);
+        paths.for_each(|path| disk.lose(&path));
+        self.checks.lose(id);
+        self.data_loss = Some(DataLoss::Rotten(id, SNAPSHOTS_DIR.into()));
+        self.down(id);
+    }
+
+    /// Notes that a replica has started. If it had lost its state, its log reaches back to the first entry.
+    pub(super) fn has_state(&mut self, id: u64) {
+        if self.data_loss == Some(DataLoss::Rotten(id, SNAPSHOTS_DIR.into())) {
+            self.checks.regain(id);
+            self.data_loss = None;
+        }
+    }
+
+    /// Makes one attempt. A durable state machine gives up its files first, unless it `has_state`.
+    pub(super) fn fetch_state(&mut self, id: u64, has_state: bool) {
+        let Some(from) = self.other_member(id) else {
+            return;
+        };
+        let disk = &self.seats[&id].disk;
+        let paths = disk.paths().into_iter();
+        let damaged = paths.filter(|path| !has_state && path.starts_with(MACHINE_DIR));
+        damaged.for_each(|path| disk.lose(&path));
+        self.endanger(id);
+        let fetched = self.fetch_from(id, from);
+        let has_power = self.seats[&id].disk.power_stays();
+        if self.seats[&id].disk.is_disturbed() || !has_power {
+            return self.fell(id, "its disk has failed");
+        }
+        match fetched {
+            Ok(()) => self.start_with_fetched_state(id, from),
+            Err(why) => self.say(format!("{id} has no state from {from}: {why}")),
+        }
+    }
+
+    fn fetch_from(&mut self, id: u64, from: u64) -> Result<(), String> {
+        let seat = &self.seats[&id];
+        let storage = seat.setup.storage(&seat.disk, &seat.durable);
+        let missing = MissingState::open(storage, &seat.setup.bootstrap);
+        let missing = missing.map_err(|error| error.to_string())?;
+        let Some(Either::Full(other)) = &self.seats[&from].running else {
+            return Err("it is a witness".into());
+        };
+        let wanted = SourceWanted {
+            to: ReplicaId(id),
+            number: 0,
+            index_min: missing.index_min(),
+            except: None,
+        };
+        let (base, mut stream) = other.snapshot_for(wanted).ok_or("it has no snapshot")?;
+        if self.is_rough && self.random.chance(200) {
+            let at = self.random.below(stream.len() as u64) as usize;
+            stream[at] ^= 1;
+        }
+        let stored = missing.store(&base, &mut &stream[..]);
+        match stored {
+            Err(SnapshotRefused::OtherHistory(at)) => {
+                let text = format!("replicas {id} and {from} have committed other entries at {at}");
+                self.violate("state machine safety", text);
+            }
+            // Its directory was bound after this saved snapshot. A real member gets the newest state; this one is renewed.
+            Err(SnapshotRefused::OtherGroup) => {
+                self.data_loss = Some(DataLoss::Damaged(id, false));
+            }
+            _ => {}
+        }
+        stored.map_err(|error| error.to_string())
+    }
+
+    /// From now on the replica must have all that it has ever acknowledged.
+    fn start_with_fetched_state(&mut self, id: u64, from: u64) {
+        self.reach("a state was fetched before a start");
+        self.say(format!("{id} has fetched a state from {from}"));
+        self.checks.regain(id);
+        self.data_loss = None;
+        self.seats.get_mut(&id).expect("it is seated").is_gone = false;
+        self.down(id);
+    }
+}
