@@ -1,10 +1,13 @@
-"""64 clients of the two followers never retry, while the leader is killed or paused: `survivors.py jobs|logs [ROUNDS]`.
+"""64 clients of the two followers never retry, while the leader is lost in four ways: `survivors.py jobs|logs [ROUNDS]`.
 
-No call may fail, and each job or line must be there once, in its client's order."""
+No call may fail, and each job or line must be there once, in its client's order. Each replica has a network namespace, which needs root."""
 
 import concurrent.futures
+import contextlib
+import ctypes
 import itertools
 import json
+import pathlib
 import signal
 import socket
 import statistics
@@ -16,25 +19,34 @@ import urllib.parse
 import urllib.request
 
 import greenstalk
-from three import serve
+from three import PROFILE
+
+sys.path.append(str(pathlib.Path(__file__).parents[2] / "server/compat"))
+from network import Network
 
 PORT = 11620
 MEMBERS = [1, 2, 3]
+FAULTS = ["killed", "paused", "cut off", "handing over"]
 CLIENTS = 64
 PAUSE_SECONDS = 0.02
 # Longer than the apps' own time limit for a change.
 BOUND_SECONDS = 60
 
 
+def address(host):
+    """The clients are host 9."""
+    return f"10.116.0.{host}"
+
+
 class Jobs:
     """A client of `jobs` with a tube of its own."""
 
     def __init__(self, replica, name):
-        self.client = greenstalk.Client(("127.0.0.1", PORT + replica), use=name, watch=name)
+        self.client = greenstalk.Client((address(replica), PORT), use=name, watch=name)
 
     @staticmethod
     def leader(replica):
-        with greenstalk.Client(("127.0.0.1", PORT + replica)) as client:
+        with greenstalk.Client((address(replica), PORT)) as client:
             leader = client.stats()["leader"]
         return None if leader == "none" else int(leader)
 
@@ -61,13 +73,13 @@ class Logs:
     def __init__(self, replica, name):
         self.replica, self.name = replica, name
         self.numbers = itertools.count(1)
-        self.socket = socket.create_connection(("127.0.0.1", PORT + replica))
+        self.socket = socket.create_connection((address(replica), PORT))
         self.answers = self.socket.makefile("rb")
         self.call("open", "relp_version=0")
 
     @staticmethod
     def get(replica, path, **parameters):
-        url = f"http://127.0.0.1:{PORT + replica}/{path}?{urllib.parse.urlencode(parameters)}"
+        url = f"http://{address(replica)}:{PORT}/{path}?{urllib.parse.urlencode(parameters)}"
         with urllib.request.urlopen(url) as answer:
             return answer.read().decode()
 
@@ -96,13 +108,15 @@ class Logs:
 
 
 class Group:
-    def __init__(self, app, directory):
-        self.app, self.directory = app, directory
+    def __init__(self, app, directory, hosts):
+        self.app, self.directory, self.hosts = app, directory, dict(zip(MEMBERS, hosts))
         self.client = {"jobs": Jobs, "logs": Logs}[app]
         self.processes = {replica: self.start(replica) for replica in MEMBERS}
 
     def start(self, replica):
-        return serve(self.app, PORT, self.directory, replica, MEMBERS)
+        members = ",".join(f"{member}={address(member)}:7000" for member in MEMBERS)
+        flags = ["--id", replica, "--members", members, "--listen", f"{address(replica)}:{PORT}", "--data-dir", f"{self.directory}/{replica}"]
+        return self.hosts[replica].start("/dev/stderr", f"target/{PROFILE}/{self.app}", "serve", *flags)
 
     def leader(self, replicas):
         """Waits until these replicas all name one of themselves as the leader."""
@@ -118,22 +132,21 @@ class Group:
             time.sleep(0.05)
 
     def begin_fault(self, fault, replica):
-        self.processes[replica].send_signal({"killed": signal.SIGKILL, "paused": signal.SIGSTOP}[fault])
+        if fault == "cut off":
+            self.hosts[replica].cut_off()
+        else:
+            signals = {"killed": signal.SIGKILL, "paused": signal.SIGSTOP, "handing over": signal.SIGTERM}
+            self.processes[replica].send_signal(signals[fault])
 
     def end_fault(self, fault, replica):
-        if fault == "paused":
+        if fault == "cut off":
+            self.hosts[replica].connect()
+        elif fault == "paused":
             self.processes[replica].send_signal(signal.SIGCONT)
         else:
-            self.processes[replica].wait()
+            code = self.processes[replica].wait(BOUND_SECONDS)
+            assert fault == "killed" or code == 0, f"replica {replica} has not stopped in order: {code}"
             self.processes[replica] = self.start(replica)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
 
 
 def write(client, started, elected):
@@ -175,11 +188,25 @@ def run_round(group, fault, name):
     return [seconds for sent in calls for seconds in sent.values()]
 
 
+@contextlib.contextmanager
+def on(host):
+    """Moves this thread to the host for a while. Threads that it starts are there, too."""
+    with open(f"/run/netns/{host.namespace}") as there, open("/proc/self/ns/net") as here:
+        setns = ctypes.CDLL(None).setns
+        assert setns(there.fileno(), 0) == 0
+        try:
+            yield
+        finally:
+            assert setns(here.fileno(), 0) == 0
+
+
 def main(app, rounds="2"):
     socket.setdefaulttimeout(BOUND_SECONDS)
-    with tempfile.TemporaryDirectory(prefix=f"{app}-") as directory, Group(app, directory) as group:
-        for fault in ["killed", "paused"]:
-            each = [run_round(group, fault, f"{fault}-{number}") for number in range(int(rounds))]
+    addresses = {f"{app}{host}": address(host) for host in [*MEMBERS, 9]}
+    with tempfile.TemporaryDirectory(prefix=f"{app}-") as directory, Network(addresses) as hosts, on(hosts[-1]):
+        group = Group(app, directory, hosts)
+        for fault in FAULTS:
+            each = [run_round(group, fault, f"{fault.split()[0]}-{number}") for number in range(int(rounds))]
             longest = [1000 * max(seconds) for seconds in each]
             print(
                 f"{app}, leader {fault} {rounds} times: {sum(map(len, each))} calls, none failed, each stored once; "

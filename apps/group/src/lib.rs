@@ -1,6 +1,7 @@
 //! The parts that all apps use: the options of a replica, its port for clients, and three replicas on one machine.
 
 mod hang_up;
+mod heal;
 mod metrics;
 mod options;
 mod port;

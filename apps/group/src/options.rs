@@ -78,13 +78,14 @@ impl ReplicaOptions {
         // Groups of other programs with the same addresses are others.
         let replica = Replica::builder(self.id)
             .cluster_token(name)
+            .healing(self.healing())
             .heal(!self.no_heal);
         let members = self.members.clone();
         let replica = match self.join {
             true => replica.join_once_added(members),
             false => replica.members(members),
         };
-        let replica = set(replica.data_dir(&self.data_dir)).start(machine)?;
+        let replica = set(replica).start(machine)?;
         eprintln!("replica {} has started", self.id);
         Ok(replica)
     }

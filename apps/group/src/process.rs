@@ -6,35 +6,62 @@ use std::os::unix::process::CommandExt;
 use std::{env, io, process, thread};
 
 use little_raft::error::StopReason;
+use little_raft::heal::Damage;
 use little_raft::status::StatusWatch;
+use little_raft::{Replica, StateMachine};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{ReplicaOptions, skip};
 
-/// Says on the standard error when this replica leads, and ends the process when the replica stops. Tests must not call it.
-pub fn end_process_with(mut replica: StatusWatch, options: &ReplicaOptions) {
-    let (data_dir, heals) = (options.data_dir.clone(), !options.no_heal);
-    thread::spawn(move || {
-        let mut leader = None;
-        while let Ok(status) = replica.next().wait() {
-            if let Some(reason) = status.stopped {
-                eprintln!("replica {} has stopped: {reason}", status.id);
-                if let StopReason::Command { entry, .. } = reason {
-                    eprintln!("{}", skip::advice(&data_dir, entry));
-                }
-                if heals && matches!(reason, StopReason::Damaged(_)) {
-                    eprintln!("it can't start again: {}", start_again());
-                }
-                process::exit(reason.is_failure().into());
-            }
-            if status.leader != leader && status.leader == Some(status.id) {
-                eprintln!("replica {} leads", status.id);
-            }
-            leader = status.leader;
-        }
+/// Says on the standard error when this replica leads, and ends the process when the replica stops. SIGTERM stops it in order: a leader
+/// hands over first. After damage the process begins anew; `state` names the machine's files for that. Tests must not call it.
+///
+/// # Errors
+/// If signals can't be heard.
+pub fn end_process_with<M: StateMachine>(
+    replica: &Replica<M>,
+    options: &ReplicaOptions,
+    state: &'static [&str],
+) -> io::Result<()> {
+    let (mut terminate, stopping) = (signal(SignalKind::terminate())?, replica.clone());
+    tokio::spawn(async move {
+        terminate.recv().await;
+        // The thread below tells how it has ended.
+        let _ = stopping.stop().await;
     });
+    let (replica, options) = (replica.clone(), options.clone());
+    thread::spawn(move || {
+        tell_of_leadership(replica.watch_status());
+        // This waits until its files are closed.
+        let reason = replica.stop().wait().err().or(replica.stopped());
+        end(&options, state, &reason.unwrap_or(StopReason::Requested));
+    });
+    Ok(())
 }
 
-/// Runs this program anew in the same process. Its start finds the damage, and heals. Returns only if that can't be done.
+/// Returns when the replica has stopped.
+fn tell_of_leadership(mut replica: StatusWatch) {
+    let mut leader = None;
+    while let Some(status) = replica.next().wait().ok().filter(|it| it.stopped.is_none()) {
+        if status.leader != leader && status.leader == Some(status.id) {
+            eprintln!("replica {} leads", status.id);
+        }
+        leader = status.leader;
+    }
+}
+
+fn end(options: &ReplicaOptions, state: &[&str], reason: &StopReason) {
+    eprintln!("replica {} has stopped: {reason}", options.id);
+    if let StopReason::Command { entry, .. } = reason {
+        eprintln!("{}", skip::advice(&options.data_dir, *entry));
+    }
+    if Damage::of(reason).is_some_and(|damage| options.repair(state, &damage)) {
+        eprintln!("it can't start again: {}", start_again());
+    }
+    process::exit(reason.is_failure().into());
+}
+
+/// Runs this program anew in the same process. Returns only if that can't be done.
 fn start_again() -> io::Error {
     match env::current_exe() {
         Ok(program) => process::Command::new(program)

@@ -60,6 +60,12 @@ def main():
         log = pathlib.Path(three.dir.name, str(damaged))
         assert b"is damaged at byte" in (log / "members").read_bytes(), "its mark names no repair"
 
+        subprocess.run(["kill", "-9", str(three.processes[damaged])], check=True)
+        time.sleep(0.5)
+        (log / "lines/state").write_text("not what was written")
+        assert all(lines(port) == expected for port in three.ports())
+        assert b"state is damaged" in (log / "members").read_bytes(), "its mark names no second repair"
+
         print(f"{LINES} lines, lost: 0")
 
 

@@ -26,9 +26,9 @@ pub fn checksums(bytes: &[u8]) -> Checksums {
 /// The error of a file that has changed or gone.
 pub fn damaged(path: &Path) -> io::Error {
     let path = path.display();
-    io::Error::other(format!(
-        "{path} is damaged or missing: replace this replica"
-    ))
+    let text =
+        format!("{path} is damaged or missing; if a restart doesn't heal it, replace this replica");
+    io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 /// The file of a chunk. Once it isn't needed any more, the last reader removes it.

@@ -157,7 +157,7 @@ async fn serve(
     let listener = options.bind().await?;
     let address = listener.local_addr()?;
     let service = Service::start(options, keep)?;
-    apps_group::end_process_with(service.watch_status(), options);
+    apps_group::end_process_with(&service.replica, options, &[service::LINES])?;
     let has_login = users.is_some();
     let server = Server {
         is_relp_local: has_login,

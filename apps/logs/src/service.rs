@@ -1,11 +1,11 @@
 //! One replica of the collector, and what its connections share.
 
 use std::error::Error;
+use std::io;
 use std::sync::Arc;
 
 use apps_group::{ReplicaOptions, patiently};
 use little_raft::error::{ProposeError, ReadError};
-use little_raft::status::StatusWatch;
 use little_raft::{Replica, Status};
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
@@ -20,6 +20,8 @@ use crate::machine::{Machine, Push};
 use crate::memory::MemoryBudget;
 use crate::refusal::Refusal;
 
+/// The folder with the state, within the data directory.
+pub const LINES: &str = "lines";
 /// The number of requests that read lines at a time. Each may have a chunk in memory.
 const READERS_MAX: usize = 4;
 /// The number of small requests that are decoded at a time.
@@ -27,7 +29,8 @@ const DECODERS_MAX: usize = 16;
 
 /// What all connections share.
 pub struct Service {
-    replica: Replica<Machine>,
+    /// The replica.
+    pub replica: Replica<Machine>,
     /// Tells of new lines.
     pub news: broadcast::Sender<Arc<[Line]>>,
     /// The memory for messages that are under way.
@@ -44,7 +47,9 @@ impl Service {
     /// # Errors
     /// If it can't start.
     pub fn start(options: &ReplicaOptions, keep: Keep) -> Result<Arc<Self>, Box<dyn Error>> {
-        let files = Files::open_real(options.data_dir.join("lines"))?;
+        let open = || Files::open_real(options.data_dir.join(LINES));
+        let is_damage = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
+        let files = options.open_or_repair(&[LINES], open, is_damage)?;
         Self::with(Machine::new(files), keep, |machine| {
             options.start(FORMAT, machine)
         })
@@ -74,11 +79,6 @@ impl Service {
     /// Returns what the replica knows of itself and the group.
     pub fn status(&self) -> Status {
         self.replica.status()
-    }
-
-    /// Returns a watch of the replica's status.
-    pub fn watch_status(&self) -> StatusWatch {
-        self.replica.watch_status()
     }
 
     /// The group's time.

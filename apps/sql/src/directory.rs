@@ -11,6 +11,13 @@ use tempfile::NamedTempFile;
 const DATABASE: &str = "database.sqlite";
 /// The file that says where a restart begins.
 pub const POSITION: &str = "position";
+/// The files of the state, in the order in which they are given up. A database without its position would be taken for a new one.
+pub const STATE: [&str; 4] = [
+    DATABASE,
+    "database.sqlite-wal",
+    "database.sqlite-shm",
+    POSITION,
+];
 /// The beginning of the names of files with staged pages.
 pub const STAGED: &str = "staged-";
 /// The beginning of the names of files that are uploaded.

@@ -108,7 +108,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let listener = options.replica.bind().await?;
     let address = listener.local_addr()?;
     let service = Service::start(&options.replica, address.port())?;
-    apps_group::end_process_with(service.replica.watch_status(), &options.replica);
+    apps_group::end_process_with(&service.replica, &options.replica, &directory::STATE)?;
     let has_login = token.is_some();
     let pages = http::pages(service, token);
     let pages = options.web.guard(pages, address, has_login);

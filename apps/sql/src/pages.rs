@@ -51,9 +51,23 @@ pub enum PagesError {
     Invalid(&'static str),
     /// The files of this replica are wrong.
     #[error(
-        "the database is no longer the same as on other replicas; remove this replica's data, and replace it"
+        "the database is no longer the same as on other replicas; it heals at a start, if another replica is up"
     )]
     Damaged,
+}
+
+impl PagesError {
+    /// Whether the database is not what was written.
+    pub fn is_damage(&self) -> bool {
+        use rusqlite::ErrorCode::{DatabaseCorrupt, NotADatabase};
+        match self {
+            Self::Sqlite(error) => matches!(
+                error.sqlite_error_code(),
+                Some(DatabaseCorrupt | NotADatabase)
+            ),
+            other => matches!(other, Self::Damaged),
+        }
+    }
 }
 
 impl Page {

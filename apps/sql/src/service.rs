@@ -13,11 +13,11 @@ use tokio::runtime::Handle;
 
 use crate::change::Change;
 use crate::client::{self, Watched};
-use crate::directory::database;
+use crate::directory::{STATE, database};
 use crate::failure::Failure;
 use crate::frames::Frames;
 use crate::machine::{Command, Machine, Outcome};
-use crate::pages::Page;
+use crate::pages::{Page, PagesError};
 use crate::staged::Progress;
 use crate::turns::{Turn, Turns};
 
@@ -45,7 +45,8 @@ impl Service {
     /// # Errors
     /// If it can't start.
     pub fn start(options: &ReplicaOptions, port: u16) -> Result<Arc<Self>, Box<dyn Error>> {
-        let machine = Machine::open(&options.data_dir, port)?;
+        let open = || Machine::open(&options.data_dir, port);
+        let machine = options.open_or_repair(&STATE, open, PagesError::is_damage)?;
         Ok(Arc::new(Self {
             directory: options.data_dir.clone(),
             frames: machine.frames(),
