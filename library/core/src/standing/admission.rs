@@ -48,10 +48,7 @@ impl Common {
             bound_in: if self.leads() { 0 } else { bound_in },
         };
         let before = known.unwrap_or(sender);
-        if message
-            .to_directory_id
-            .is_some_and(|directory_id| directory_id != config.directory_id)
-        {
+        if self.is_for_another_directory(message) {
             return Err(IgnoreReason::RecipientDirectoryId);
         }
         let is_restart = before.boot > 0 && is_later(sender.boot, before.boot);
@@ -65,6 +62,15 @@ impl Common {
             self.peers.insert(message.from, sender);
         }
         Ok(is_restart)
+    }
+
+    /// A candidate that names no directory may be an initial member that has missed the bindings. It then asks the initial member with
+    /// this id. A replica that has joined must not vote in that one's place.
+    fn is_for_another_directory(&self, message: &Message) -> bool {
+        match message.to_directory_id {
+            Some(directory_id) => directory_id != self.config.directory_id,
+            None => self.config.has_joined && matches!(message.body, Body::RequestVote(_)),
+        }
     }
 
     /// Whether the sender's directory has taken the place of this peer's. A late message of a former directory has an older version.

@@ -47,7 +47,15 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     /// Goes on with a repair after each step.
     pub(super) fn look_at_renewal(&mut self) {
         let answer = self.renewal.take_if(|pending| pending.is_ready());
+        let is_member = |id| self.checks.members().member(ReplicaId(id)).is_some();
         match (self.data_loss.clone(), answer.map(Pending::wait)) {
+            // A new member has taken its place meanwhile.
+            (
+                Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)),
+                _,
+            ) if !is_member(id) => {
+                self.data_loss = None;
+            }
             (Some(DataLoss::Damaged(id, has_state)), Some(Ok(_))) => self.move_aside(id, has_state),
             (Some(DataLoss::Healing(id)), _) => self.look_at_healing(id),
             _ => {}

@@ -216,14 +216,25 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
                 self.data_loss = Some(DataLoss::Replaced(new));
             }
             Some(DataLoss::Replaced(new)) if members.contains(&new) => {
-                self.reach("a lost replica was replaced");
-                self.data_loss = None;
-                return;
+                self.look_at_replacement(new)
             }
             Some(DataLoss::Replaced(new)) => self.change(new, vec![self.joining(new)]),
         }
         let after = self.random.between(50 * MILLI, 300 * MILLI);
         self.at(after, Due::Operate);
+    }
+
+    /// A late message of the old directory may have bound that one again. A replica that doesn't heal is then replaced once more.
+    fn look_at_replacement(&mut self, new: u64) {
+        let member = self.checks.members().member(ReplicaId(new));
+        match member.and_then(|it| it.directory_id) {
+            Some(bound_to) if bound_to == self.seats[&new].setup.bootstrap.directory_id => {
+                self.reach("a lost replica was replaced");
+                self.data_loss = None;
+            }
+            Some(_) => self.data_loss = Some(DataLoss::Lost(new)),
+            None => {}
+        }
     }
 
     /// Starts a new replica under the id of one that was removed, as a server does whose id comes from its address.

@@ -37,14 +37,13 @@ fn is_electable(replicas: &Replicas, id: ReplicaId) -> bool {
     let log = replicas[&id].durable.look();
     let (members, last) = (log.membership().clone(), log.last());
     drop(log);
-    // A membership means the data directories that it names.
+    // A membership means the data directories that it names. If it names none, it means the first one of that id.
     let is_meant = |id| {
-        let bound_to = members.member(id).and_then(|it| it.directory_id);
-        bound_to.is_none_or(|it| {
-            replicas
-                .get(&id)
-                .is_some_and(|known| known.directory_id == it)
-        })
+        let known: Option<&Known> = replicas.get(&id);
+        match members.member(id).and_then(|it| it.directory_id) {
+            Some(bound_to) => known.is_some_and(|it| it.directory_id == bound_to),
+            None => known.is_none_or(|it| !it.is_successor),
+        }
     };
     let grants = |id| {
         let voter: Option<&Known> = replicas.get(&id).filter(|_| is_meant(id));

@@ -46,6 +46,8 @@ struct Known {
     awake_since: u64,
     /// Whether its disk may have lost data.
     is_lost: bool,
+    /// Whether another data directory has had its id before.
+    is_successor: bool,
     /// Whether it has made no step since its start.
     is_new: bool,
 }
@@ -144,6 +146,7 @@ impl Checks {
         let known = self.replicas.get_mut(&ReplicaId(id));
         if let Some(known) = known.filter(|it| it.directory_id != directory_id) {
             (known.directory_id, known.is_lost) = (directory_id, false);
+            known.is_successor = true;
             self.leading.renewed(ReplicaId(id));
         }
     }
