@@ -76,17 +76,20 @@ fn a_member_that_was_added_first_takes_its_place() {
         .pop()
         .expect("one more than the initial members");
     let first = bootstrap(1, &initial_members, &dir);
+    // A leader's status may show a change later than that of a follower. So each is asked about its own directory.
+    let version_when_bound = |replica: &Replica<Journal>| {
+        until("its directory is bound", || {
+            let status = replica.status();
+            let own = status.members.iter().find(|it| it.id == replica.id())?;
+            own.directory_id.map(|_| status.members_version)
+        })
+    };
+    let version = version_when_bound(&first);
     let added = MemberChange::new().add_learner(2, &second).once_committed();
     outcome(first.change_members(added)).expect("it is added");
-    let version = first.status().members_version;
     let newcomer = join(2, &second, &initial_members[0].1, &dir).expect("it joins");
-    until("it has its place", || {
-        let status = newcomer.status();
-        let own = status.members.iter().find(|it| it.id == newcomer.id());
-        own.filter(|own| own.directory_id.is_some()).map(drop)
-    });
-    // Only its data directory was bound.
-    assert_eq!(first.status().members_version, version + 1);
+    // It was added once, and then its data directory was bound.
+    assert_eq!(version_when_bound(&newcomer), version + 2);
 }
 
 /// The moved replicas still get the original list of initial members, since that list identifies the group.
