@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 pub use little_raft_core::Question;
-use little_raft_core::{Codec, Position};
+use little_raft_core::{Codec, Position, ReplicaId};
 
 /// One committed command on its way into a [`StateMachine`].
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +63,18 @@ pub trait StateMachine: Send + 'static {
     /// # Errors
     /// An error is reported and no snapshot taken; the replica goes on.
     fn snapshot(&self) -> io::Result<Self::Snapshot>;
+
+    /// A view that is sent to one replica, and never saved here. By default it is a [`snapshot`](Self::snapshot).
+    ///
+    /// A machine of many files may leave out those that the recipient has. It must find out by itself which ones these are. The recipient
+    /// may lose them before the view arrives, so its [`Stager`] must refuse a view that leaves out too much. `apps/sql` does all this.
+    ///
+    /// # Errors
+    /// An error is reported and no snapshot sent; the replica goes on.
+    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Self::Snapshot> {
+        let _ = recipient;
+        self.snapshot()
+    }
 
     /// Replaces the whole state by what [`Snapshot::write_to`] wrote, here or on another replica.
     ///

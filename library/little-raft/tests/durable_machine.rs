@@ -52,6 +52,9 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
     let (count, applied) = seen.expect("it is read");
     assert_eq!(count, total);
     assert!(applied < total, "it came by a view");
+    let recipients = |counter: &Counter| counter.recipients.lock().expect("no panic").clone();
+    let recipients = [&first, &second].map(|it| outcome(it.read(recipients)).expect("it is read"));
+    assert!(recipients.concat().contains(&third.id()));
     // The replica deletes the received snapshot once the state machine reports its durable position.
     for _ in 0..100 {
         total += 1;

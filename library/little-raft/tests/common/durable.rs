@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
 
 use little_raft::state_machine::{LibraryState, ResponseCodec};
-use little_raft::{Entry, Position, StateMachine};
+use little_raft::{Entry, Position, ReplicaId, StateMachine};
 
 /// The durable state: a count, and the position up to which it is applied.
 #[derive(Clone, Default)]
@@ -23,6 +23,8 @@ pub struct Counter {
     pub applied_here: u64,
     /// The number of padding bytes in its snapshots.
     pub padding: usize,
+    /// The replicas for which it has made a snapshot.
+    pub recipients: Mutex<Vec<ReplicaId>>,
 }
 
 impl Counter {
@@ -32,6 +34,7 @@ impl Counter {
             disk: disk.clone(),
             applied_here: 0,
             padding: 0,
+            recipients: Mutex::default(),
         }
     }
 }
@@ -47,6 +50,10 @@ impl StateMachine for Counter {
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok([self.count.to_le_bytes().to_vec(), vec![0; self.padding]].concat())
+    }
+    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Vec<u8>> {
+        self.recipients.lock().expect("no panic").push(recipient);
+        self.snapshot()
     }
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut bytes = [0; 8];

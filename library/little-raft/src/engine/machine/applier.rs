@@ -443,11 +443,11 @@ impl<M: StateMachine> Applier<M> {
                 }
             }
         }
+        let to = wanted.to;
         let warn = |error: &io::Error| {
-            let to = wanted.to;
             self.warn(format!("no snapshot could be made for {to}: {error}"));
         };
-        let view = self.state.snapshot().inspect_err(warn).ok()?;
+        let view = self.state.snapshot_for(to).inspect_err(warn).ok()?;
         Some(Source::made(self.state.base(), wanted.number, view))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use little_raft_core::{Base, Codec, Entry as LogEntry, EntryKind, Position};
+use little_raft_core::{Base, Codec, Entry as LogEntry, EntryKind, Position, ReplicaId};
 
 use crate::engine::machine::digests::{DigestCommand, DigestReport, Digests};
 use crate::engine::machine::sessions::{SessionCommand, Sessions};
@@ -91,11 +91,20 @@ impl<M: StateMachine> Replicated<M> {
     /// # Errors
     /// The machine's.
     pub fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
+        Ok(self.with_sessions(self.machine.snapshot()?))
+    }
+
+    /// A view of all that this replica needs.
+    ///
+    /// # Errors
+    /// The machine's.
+    pub fn snapshot_for(&self, to: ReplicaId) -> io::Result<FullSnapshot<M::Snapshot>> {
+        Ok(self.with_sessions(self.machine.snapshot_for(to)?))
+    }
+
+    fn with_sessions(&self, view: M::Snapshot) -> FullSnapshot<M::Snapshot> {
         let sessions = self.sessions.to_bytes();
-        Ok(FullSnapshot {
-            sessions,
-            view: self.machine.snapshot()?,
-        })
+        FullSnapshot { sessions, view }
     }
 
     /// For a durable machine: what was applied takes effect.
