@@ -7,7 +7,7 @@ use rusqlite::ErrorCode;
 use rusqlite::ffi::SQLITE_CONSTRAINT_DATATYPE;
 use thiserror::Error;
 
-use crate::pages::PagesError;
+use crate::files::pages::PagesError;
 
 /// A request that has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -3,40 +3,12 @@
 #[cfg(test)]
 #[path = "../../group/tests/common/address.rs"]
 mod address;
-mod bodies;
-mod change;
-mod client;
-mod connections;
-mod database;
-mod directory;
 mod failure;
-mod file;
-mod frames;
-mod header;
-mod hrana;
+mod files;
 mod http;
-#[cfg(test)]
-mod http_tests;
-mod leader;
-mod machine;
-mod pages;
-mod sandbox;
-#[cfg(test)]
-mod sandbox_tests;
 mod service;
-mod session;
-#[cfg(test)]
-mod session_tests;
-mod staged;
-mod streams;
-#[cfg(test)]
-mod tests;
-mod turns;
-mod upload;
-#[cfg(test)]
-mod upload_tests;
-mod value;
-mod view;
+mod state;
+mod statements;
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -46,6 +18,8 @@ use apps_group::{Port, ReplaceOptions, ReplicaOptions, SkipOptions, ThreeOptions
 use clap::Parser;
 use tokio::runtime;
 
+use crate::files::directory;
+use crate::http::connections;
 use crate::service::Service;
 
 /// The port that libSQL's own server has.

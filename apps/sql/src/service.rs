@@ -11,15 +11,15 @@ use little_raft::error::ProposeError;
 use rusqlite::Connection;
 use tokio::runtime::Handle;
 
-use crate::change::Change;
-use crate::client::{self, Watched};
-use crate::directory::{STATE, database};
 use crate::failure::Failure;
-use crate::frames::Frames;
-use crate::machine::{Command, Machine, Outcome};
-use crate::pages::{Page, PagesError};
-use crate::staged::Progress;
-use crate::turns::{Turn, Turns};
+use crate::files::directory::{STATE, database};
+use crate::files::frames::Frames;
+use crate::files::pages::{Page, PagesError};
+use crate::files::turns::{Turn, Turns};
+use crate::state::machine::{Command, Machine, Outcome};
+use crate::state::staged::Progress;
+use crate::statements::change::Change;
+use crate::statements::client::{self, Watched};
 
 /// One entry of the log has at most so many pages: 4 MB.
 const PAGES_MAX: usize = 1_000;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use tokio::time::interval;
 
 use crate::failure::Failure;
-use crate::session::Session;
-use crate::turns::lock;
+use crate::files::turns::lock;
+use crate::statements::session::Session;
 
 /// A transaction that writes keeps others from it. So it may wait only this long for its client's next statement.
 const TURN: Duration = Duration::from_secs(2);

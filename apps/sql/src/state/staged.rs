@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::directory::{STAGED, create};
-use crate::pages::{PAGE_BYTES, Page, PagesError};
+use crate::files::directory::{STAGED, create};
+use crate::files::pages::{PAGE_BYTES, Page, PagesError};
 
 /// A page in the file, behind its number and its hash.
 const RECORD_BYTES: usize = 4 + 8 + PAGE_BYTES;

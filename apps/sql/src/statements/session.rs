@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 
 use rusqlite::{Batch, Connection, MAIN_DB, Statement, TransactionState};
 
-use crate::change::{self, take};
-use crate::client::{Caller, Kind, Prepared, Watched, has_usual_settings};
 use crate::failure::Failure;
+use crate::files::turns::{Turn, lock};
 use crate::service::Service;
-use crate::turns::{Turn, lock};
+use crate::statements::change::{self, take};
+use crate::statements::client::{Caller, Kind, Prepared, Watched, has_usual_settings};
 
 /// A client's connection, and its transaction.
 pub struct Session {

@@ -9,13 +9,13 @@ use little_raft::state_machine::{LibraryState, Question};
 use little_raft::{Bytes, Entry, Position, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::database::Database;
-use crate::directory::{self, POSITION, database, write_whole};
-use crate::frames::Frames;
-use crate::pages::{Page, PagesError, Stamp};
-use crate::staged::{Progress, Staged};
-use crate::turns::Turns;
-use crate::view::{FullSnapshot, Header, View};
+use crate::files::database::Database;
+use crate::files::directory::{self, POSITION, database, write_whole};
+use crate::files::frames::Frames;
+use crate::files::pages::{Page, PagesError, Stamp};
+use crate::files::turns::Turns;
+use crate::files::view::{FullSnapshot, Header, View};
+use crate::state::staged::{Progress, Staged};
 
 /// A command of the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -7,9 +7,9 @@ use little_raft::Snapshot;
 use rusqlite::Connection;
 use serde::{Deserialize, Serialize};
 
-use crate::directory::database;
-use crate::pages::{self, Page, PagesError, Stamp, count, numbers};
-use crate::staged::{Progress, Staged};
+use crate::files::directory::database;
+use crate::files::pages::{self, Page, PagesError, Stamp, count, numbers};
+use crate::state::staged::{Progress, Staged};
 
 /// The beginning of a snapshot. All pages follow, and then the staged ones.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -14,11 +14,11 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tower::ServiceExt;
 
-use crate::client::Caller;
 use crate::failure::Failure;
 use crate::http::pages;
-use crate::session_tests::{Database, code, pipeline};
-use crate::streams::Streams;
+use crate::statements::client::Caller;
+use crate::statements::session_tests::{Database, code, pipeline};
+use crate::statements::streams::Streams;
 
 #[test]
 fn an_endless_statement_ends_with_its_caller() {

@@ -9,10 +9,10 @@ use libsql_hrana::proto::{
 };
 use rusqlite::Statement;
 
-use crate::client::Prepared;
 use crate::failure::Failure;
-use crate::session::Session;
-use crate::value;
+use crate::statements::client::Prepared;
+use crate::statements::session::Session;
+use crate::statements::value;
 
 /// The most that the answer to one call may contain, in bytes.
 const ANSWER_MAX: usize = 64 << 20;

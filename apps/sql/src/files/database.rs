@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use rusqlite::Connection;
 
-use crate::header::Field;
-use crate::pages::{self, PAGE_BYTES, Page, PagesError, Stamp, count, numbers, write};
-use crate::turns::Turns;
+use crate::files::header::Field;
+use crate::files::pages::{self, PAGE_BYTES, Page, PagesError, Stamp, count, numbers, write};
+use crate::files::turns::Turns;
 
 /// The hashes of pages, by their numbers.
 type Hashes = BTreeMap<u32, u64>;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::header::{self, Field};
+use crate::files::header::{self, Field};
 
 /// The length of a page.
 pub const PAGE_BYTES: usize = 4096;

@@ -3,7 +3,7 @@
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
-use crate::session_tests::{Database, ask, code};
+use crate::statements::session_tests::{Database, ask, code};
 
 impl Database {
     /// Returns the code with which a statement with one bound text fails.

@@ -11,13 +11,13 @@ use rusqlite::Connection;
 use rusqlite::types::Value;
 use tempfile::TempDir;
 
-use crate::change::{Change, begin, take};
-use crate::client;
-use crate::directory::database;
-use crate::frames::Frames;
-use crate::machine::{Command, Machine, Outcome};
-use crate::pages::{PAGE_BYTES, Page, PagesError, checksum_with};
-use crate::staged::Progress;
+use crate::files::directory::database;
+use crate::files::frames::Frames;
+use crate::files::pages::{PAGE_BYTES, Page, PagesError, checksum_with};
+use crate::state::machine::{Command, Machine, Outcome};
+use crate::state::staged::Progress;
+use crate::statements::change::{Change, begin, take};
+use crate::statements::client;
 
 /// A replica's machine, with its directory.
 struct Replica {

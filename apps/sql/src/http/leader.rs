@@ -16,11 +16,11 @@ use hyper_util::rt::TokioExecutor;
 use little_raft::ReplicaId;
 use tokio::time::sleep;
 
-use crate::connections::IDLE_MAX;
 use crate::failure::Failure;
+use crate::files::turns::lock;
+use crate::http::connections::IDLE_MAX;
 use crate::http::{READS, Site, refuse};
 use crate::service::Service;
-use crate::turns::lock;
 
 /// A replica has sent this call on. If the next one doesn't lead either, it says so.
 const PASSED: HeaderName = HeaderName::from_static("x-little-raft-passed");

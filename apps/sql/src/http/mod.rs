@@ -1,5 +1,15 @@
 //! The pages of the server.
 
+mod bodies;
+pub mod connections;
+mod file;
+mod leader;
+#[cfg(test)]
+mod tests;
+mod upload;
+#[cfg(test)]
+mod upload_tests;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,15 +32,14 @@ use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use crate::bodies::{MemoryBudget, collect};
-use crate::client::Caller;
 use crate::failure::Failure;
-use crate::file;
-use crate::hrana::{answer, batch, error};
-use crate::leader::{Leader, pass};
+use crate::http::bodies::{MemoryBudget, collect};
+use crate::http::leader::{Leader, pass};
 use crate::service::Service;
-use crate::session::Session;
-use crate::streams::Streams;
+use crate::statements::client::Caller;
+use crate::statements::hrana::{answer, batch, error};
+use crate::statements::session::Session;
+use crate::statements::streams::Streams;
 
 /// The most sessions that may wait for their clients. Each has files open.
 const STREAMS_MAX: usize = 2_000;

@@ -8,12 +8,12 @@ use rand::{RngExt, SeedableRng};
 use rusqlite::Connection;
 use tempfile::NamedTempFile;
 
-use crate::client::Caller;
-use crate::file::{plain, receive};
-use crate::pages::{LOCK_PAGE, PAGE_BYTES, Page};
-use crate::session_tests::{Database, ask, code};
-use crate::tests::dump;
-use crate::upload::replace;
+use crate::files::pages::{LOCK_PAGE, PAGE_BYTES, Page};
+use crate::http::file::{plain, receive};
+use crate::http::upload::replace;
+use crate::state::tests::dump;
+use crate::statements::client::Caller;
+use crate::statements::session_tests::{Database, ask, code};
 
 /// A plain file, which is open.
 struct Plain {

@@ -15,13 +15,13 @@ use tokio::runtime::Runtime;
 use tower::ServiceExt;
 
 use crate::address::free_address;
-use crate::change::{begin, take};
 use crate::failure::Failure;
 use crate::http::pages;
-use crate::machine::Command;
 use crate::service::Service;
-use crate::session::Session;
-use crate::staged::Progress;
+use crate::state::machine::Command;
+use crate::state::staged::Progress;
+use crate::statements::change::{begin, take};
+use crate::statements::session::Session;
 
 /// A group of one replica. It has the table `t (x)`.
 pub struct Database {

@@ -9,8 +9,8 @@ use rusqlite::limits::Limit;
 use rusqlite::{Connection, Statement};
 
 use crate::failure::Failure;
-use crate::sandbox::{self, is_refused_call, refusal};
-use crate::turns::lock;
+use crate::files::turns::lock;
+use crate::statements::sandbox::{self, is_refused_call, refusal};
 
 /// The longest time that a statement may take.
 const STATEMENT_MAX: Duration = Duration::from_secs(30);

@@ -6,8 +6,8 @@ use std::io;
 use rusqlite::Connection;
 use rusqlite::ffi::SQLITE_CONSTRAINT_COMMITHOOK;
 
-use crate::frames::Frames;
-use crate::pages::{Page, PagesError, Stamp, checksum_with, count, numbers};
+use crate::files::frames::Frames;
+use crate::files::pages::{Page, PagesError, Stamp, checksum_with, count, numbers};
 
 /// The pages that a transaction has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]

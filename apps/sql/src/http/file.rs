@@ -18,12 +18,13 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::directory::create_upload;
 use crate::failure::Failure;
+use crate::files::directory::create_upload;
+use crate::files::header;
+use crate::files::pages::{LOCK_PAGE, PAGE_BYTES, Page, PagesError};
+use crate::files::view::View;
+use crate::http::upload;
 use crate::http::{Site, refuse};
-use crate::pages::{LOCK_PAGE, PAGE_BYTES, Page, PagesError};
-use crate::view::View;
-use crate::{header, upload};
 
 /// Time after which a transfer ends if its client sends or reads nothing.
 const SILENCE: Duration = Duration::from_secs(60);

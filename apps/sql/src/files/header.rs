@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::pages::PAGE_BYTES;
+use crate::files::pages::PAGE_BYTES;
 
 const MAGIC: &[u8] = b"SQLite format 3\0";
 const PAGE_SIZE: Range<usize> = 16..18;

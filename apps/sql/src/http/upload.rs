@@ -10,14 +10,14 @@ use rusqlite::hooks::{AuthContext, Authorization};
 use rusqlite::{Connection, OptionalExtension};
 use tempfile::NamedTempFile;
 
-use crate::client::{Caller, STEPS};
-use crate::directory::create_upload;
 use crate::failure::Failure;
-use crate::header::{self, Field};
-use crate::pages::{PAGE_BYTES, Page, PagesError, count, numbers};
-use crate::sandbox::{self, is_refused_call};
+use crate::files::directory::create_upload;
+use crate::files::header::{self, Field};
+use crate::files::pages::{PAGE_BYTES, Page, PagesError, count, numbers};
+use crate::files::view::View;
 use crate::service::Service;
-use crate::view::View;
+use crate::statements::client::{Caller, STEPS};
+use crate::statements::sandbox::{self, is_refused_call};
 
 /// Time in which all replicas should have written a new database.
 const PATIENCE: Duration = Duration::from_secs(600);
