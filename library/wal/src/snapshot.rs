@@ -35,17 +35,6 @@ pub enum SnapshotError {
         /// The file.
         file: PathBuf,
     },
-    /// A newer version of the program wrote the file.
-    #[error(
-        "snapshot {} has format version {found}, and this program knows versions up to {FORMAT_VERSION}; start the \
-         newer program that wrote it", file.display()
-    )]
-    NewerFormat {
-        /// The file.
-        file: PathBuf,
-        /// The file's format version.
-        found: u32,
-    },
     /// The snapshot was made in another data directory, so it does not fit this one's log.
     #[error(
         "snapshot {} belongs to data directory {recorded:016x}, not to {given:016x}, in which it is; take it out of there \

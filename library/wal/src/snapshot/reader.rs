@@ -61,9 +61,9 @@ impl SnapshotReader {
         if filled < label.len() || crc32c::crc32c(&label) != checksum {
             return damaged(HEADER_BYTES as u64, "the header's checksum does not match");
         }
-        if version > FORMAT_VERSION {
-            let (file, found) = (path.to_path_buf(), version);
-            return Err(SnapshotError::NewerFormat { file, found });
+        // No checksum covers the version. But the directory's identity has the same one, and was read first.
+        if version != FORMAT_VERSION {
+            return damaged(8, "its format version is not that of its directory");
         }
         let mut label = Bytes::from(label);
         let (Ok(recorded), Ok(base)) = (u64::decode(&mut label), Base::from_bytes(label)) else {

@@ -111,11 +111,7 @@ fn rot_of_any_byte_of_the_newest_falls_back_to_the_older() {
         let mut rotten = sound.clone();
         rotten[at] ^= 0x55;
         disk.set_bytes(&path, rotten);
-        let store = match open(&disk, DIRECTORY_ID) {
-            Ok(store) => store,
-            Err(SnapshotError::NewerFormat { .. }) if (8..12).contains(&at) => continue,
-            Err(error) => panic!("byte {at}: {error}"),
-        };
+        let store = open(&disk, DIRECTORY_ID).unwrap_or_else(|error| panic!("byte {at}: {error}"));
         let newest = store.newest(Position::new(10, 1));
         let newest = newest.expect("the older serves");
         assert_eq!(newest.damaged.len(), 1, "byte {at}");
