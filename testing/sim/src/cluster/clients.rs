@@ -86,6 +86,8 @@ pub(super) struct Clients<M: StateMachine> {
 pub(super) struct Counts {
     pub(super) applied: u64,
     pub(super) not_applied: u64,
+    /// Those of the refusals for which too much was waiting.
+    pub(super) busy: u64,
     pub(super) unknown: u64,
     /// Those of the unknown outcomes that a snapshot has hidden.
     pub(super) overtaken: u64,
@@ -391,6 +393,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         self.errors.push((self.calls[&tags[0]], error.clone()));
         let ProposeError::Unknown(cause) = error else {
             self.counts.not_applied += 1;
+            self.counts.busy += u64::from(matches!(error, ProposeError::Busy(_)));
             return self.never.extend(tags);
         };
         self.counts.unknown += 1;

@@ -30,7 +30,9 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         self.pass(2 * SECOND)?;
         let now = self.clients.counts;
         let applied = now.applied - before.applied;
-        if applied < COMMANDS {
+        // A few commands at once can fill a leader with little room. `look_at_errors` checks that this is one.
+        let busy = (now.busy - before.busy).min(COMMANDS / 4);
+        if applied + busy < COMMANDS {
             let refused = now.not_applied - before.not_applied;
             let unknown = now.unknown - before.unknown;
             let text = format!(
