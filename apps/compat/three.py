@@ -37,10 +37,11 @@ def serve(app, port, directory, replica, members, *options):
 
 
 class Three:
-    def __init__(self, app, port):
+    def __init__(self, app, port, under=()):
+        """`under` is a command that runs the program, such as `strace`."""
         self.port = port
         self.dir = tempfile.TemporaryDirectory(prefix=f"{app}-")
-        command = [f"target/{PROFILE}/{app}", "demo", "--data-dir", self.dir.name, "--port", str(port)]
+        command = [*under, f"target/{PROFILE}/{app}", "demo", "--data-dir", self.dir.name, "--port", str(port)]
         self.errors = open(f"{self.dir.name}/errors", "w+")
         self.program = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=self.errors, text=True)
         self.processes = {}

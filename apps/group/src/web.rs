@@ -22,8 +22,8 @@ pub struct WebOptions {
     #[arg(long, value_delimiter = ',', value_name = "ORIGIN")]
     #[allow(rustdoc::bare_urls)]
     pub allow_origin: Vec<String>,
-    /// Answer requests for these host names, or * for all. Addresses and localhost are always answered. Without this flag, other names
-    /// are answered only if there is a login and --listen is not a loopback address
+    /// Answer requests for these host names, such as db.example.com or *.example.com, or * for all. Addresses and localhost are always
+    /// answered. Without this flag, other names are answered only if there is a login and --listen is not a loopback address
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub allow_host: Vec<String>,
 }
@@ -49,7 +49,9 @@ impl WebOptions {
         let host = text(HOST).unwrap_or("localhost".into());
         let authority = host.parse::<Authority>().ok();
         let name = authority.as_ref().map_or(&*host, Authority::host);
-        if !is_fixed(name) && !contains(&self.allow_host, name) {
+        let sibling = name.split_once('.').map(|(_, rest)| format!("*.{rest}"));
+        let is_allowed = |name: &str| contains(&self.allow_host, name);
+        if !is_fixed(name) && !is_allowed(name) && !sibling.is_some_and(|it| is_allowed(&it)) {
             return Err(format!(
                 "requests for the host {name:?} are refused: allow them with --allow-host"
             ));

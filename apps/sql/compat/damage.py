@@ -1,17 +1,40 @@
-"""Damages the database of one replica. It must get the file from the others, and keep its log."""
+"""Damages the files of one replica after the other. Each must get them from the others, and its other databases must go on."""
 
 import pathlib
 import signal
 import sys
 import tempfile
-import time
 
-from clients import ask
+from clients import Connection, figures, leader_among, start_load, until
 
 sys.path.append("compat")
 from three import serve
 
 PORT, MEMBERS, TEXT = 11640, [1, 2, 3], "a text that is found in the files"
+STALE = {"x-little-raft-reads": "stale"}
+
+
+class Group:
+    def __init__(self, directory):
+        self.directory, self.replicas = directory, {}
+        for replica in MEMBERS:
+            self.start(replica)
+
+    def start(self, replica):
+        self.replicas[replica] = serve("sql", PORT, self.directory, replica, MEMBERS)
+
+    def stop(self, replica):
+        until(pathlib.Path(self.directory, f"{replica}.member").exists)
+        self.replicas[replica].send_signal(signal.SIGTERM)
+        assert self.replicas[replica].wait() == 0
+
+    def files(self, replica, pattern):
+        files = list(pathlib.Path(self.directory, str(replica)).glob(pattern))
+        assert files, pattern
+        return files
+
+    def leader(self):
+        return leader_among([PORT + replica for replica in MEMBERS]) - PORT
 
 
 def flip_bits(files):
@@ -24,29 +47,65 @@ def remove(files):
         file.unlink()
 
 
+def own_text(replica, name):
+    """Returns what a replica has itself, or the error's text."""
+    connection = Connection(PORT + replica)
+    connection.headers = STALE
+    try:
+        return connection.execute(name, "SELECT text FROM texts")[0][0][0]
+    except AssertionError as error:
+        return str(error)
+
+
+def heals_beside_writers(group, damage, pattern):
+    leader = group.leader()
+    replica = leader % 3 + 1
+    writers = start_load(PORT + leader, "INSERT INTO events VALUES (?)", ["ada", "bob"], clients=4, seconds=3)
+    # A deletion makes a replica flush. Otherwise its own log would repair the files.
+    Connection(PORT + replica).manage("gone/create")
+    Connection(PORT + replica).send("DELETE", "/v1/namespaces/gone")
+    Connection(PORT + replica).send("GET", "/file")
+    group.stop(replica)
+    (before,) = group.files(replica, "databases/ada.*.sqlite")
+    damage(group.files(replica, pattern))
+    group.start(replica)
+    until(lambda: own_text(replica, "ada") == TEXT)
+    until(lambda: damage is remove or not before.exists())
+    figures(writers)
+    for name in ["ada", "bob"]:
+        assert len({Connection(PORT + it).send("GET", f"/dev/{name}/file") for it in MEMBERS}) == 1, f"the files of {name} differ"
+
+
+def says_so_until_a_copy_is_back(group):
+    for replica in MEMBERS:
+        group.stop(replica)
+    for replica in [1, 2]:
+        flip_bits(group.files(replica, "databases/ada.*"))
+        group.start(replica)
+    leader = group.leader()
+    until(lambda: "DATABASE_DAMAGED" in own_text(leader, "ada"))
+    assert Connection(PORT + leader).metric("sql_database_damaged") == 1
+    Connection(PORT + leader).execute("bob", "INSERT INTO events VALUES (0)")
+    group.start(3)
+    until(lambda: all(own_text(replica, "ada") == TEXT for replica in MEMBERS))
+
+
 def main():
     with tempfile.TemporaryDirectory(prefix="sql-") as directory:
-        replicas = {replica: serve("sql", PORT, directory, replica, MEMBERS) for replica in MEMBERS}
-        url = lambda replica: f"http://127.0.0.1:{PORT + replica}"
-        ask(url(1), "CREATE TABLE IF NOT EXISTS texts (text PRIMARY KEY)")
-        ask(url(1), f"INSERT OR IGNORE INTO texts VALUES ('{TEXT}')")
-        for replica, damage in [(2, flip_bits), (3, remove)]:
-            data = pathlib.Path(directory, str(replica))
-            assert ask(url(replica), "SELECT text FROM texts") == [(TEXT,)]
-            while not data.with_suffix(".member").exists():
-                time.sleep(0.1)
-            replicas[replica].send_signal(signal.SIGTERM)
-            assert replicas[replica].wait() == 0
-            damage(list(data.glob("database.sqlite*")))
-            replicas[replica] = serve("sql", PORT, directory, replica, MEMBERS)
-            while b"damaged/" not in (data / "members").read_bytes():
-                assert replicas[replica].poll() is None, f"replica {replica} has not healed"
-                time.sleep(0.1)
-            assert ask(url(replica), "SELECT text FROM texts") == [(TEXT,)]
-        for process in replicas.values():
-            process.kill()
-            process.wait()
-    print("a changed and a removed database were healed")
+        group = Group(directory)
+        try:
+            connection = Connection(PORT + group.leader())
+            for name in ["ada", "bob"]:
+                connection.manage(f"{name}/create")
+                connection.execute(name, "CREATE TABLE events (x)", "CREATE TABLE texts (text)", f"INSERT INTO texts VALUES ('{TEXT}')")
+            for damage, pattern in [(flip_bits, "databases/ada.*"), (remove, "databases/*"), (remove, "catalog")]:
+                heals_beside_writers(group, damage, pattern)
+            says_so_until_a_copy_is_back(group)
+        finally:
+            for process in group.replicas.values():
+                process.kill()
+                process.wait()
+    print("changed and removed files were healed, and a damaged database stopped only itself")
 
 
 main()

@@ -1,4 +1,4 @@
-"""A new replica gets a large database while a client goes on writing: large.py MEGABYTES. Prints how long the slowest writes took."""
+"""A large database is forked, and a new replica gets it, while a client goes on writing: large.py MEGABYTES. Prints how long the slowest writes took."""
 
 import os
 import pathlib
@@ -9,7 +9,7 @@ import tempfile
 import threading
 import time
 
-from clients import ask
+from clients import Connection, ask
 
 sys.path.append("compat")
 from three import PROFILE, address, serve
@@ -35,6 +35,12 @@ def write(times, is_over):
         times.append(time.monotonic() - begun)
 
 
+def await_copy(replica):
+    """Returns when this replica has made its copy, too."""
+    while Connection(PORT + replica).metric("sql_databases") < 2:
+        time.sleep(0.1)
+
+
 def measure(what, work):
     times, is_over = [], threading.Event()
     writer = threading.Thread(target=write, args=[times, is_over])
@@ -58,6 +64,7 @@ def main():
         subprocess.run(["curl", "-sS", "--fail-with-body", "-T", file, f"http://127.0.0.1:{PORT + 1}/file"], check=True)
         print(f"{MEGABYTES} MB became the database in {time.monotonic() - begun:.1f} s", flush=True)
         measure("without a new replica", lambda: time.sleep(10))
+        measure("during a fork", lambda: (Connection(PORT + 1).manage("default/fork/copy"), [await_copy(replica) for replica in [1, 2, 3]]))
         replicas.append(serve("sql", PORT, directory, 4, [1, 2, 4], "--join"))
         replace = [f"target/{PROFILE}/sql", "replace", "3", address(PORT, 4), "--at", address(PORT, 1).partition("=")[2]]
         measure("while a new one gets everything", lambda: subprocess.run(replace, check=True))

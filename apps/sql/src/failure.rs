@@ -7,7 +7,9 @@ use rusqlite::ErrorCode;
 use rusqlite::ffi::SQLITE_CONSTRAINT_DATATYPE;
 use thiserror::Error;
 
+use crate::files::open::OpenFile;
 use crate::files::pages::PagesError;
+use crate::files::turns::lock;
 
 /// A request that has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -18,7 +20,7 @@ pub struct Failure {
     /// The text for people.
     pub message: String,
     /// A row has broken a constraint. SQLite has then taken back as much as the conflict clause says, such as `OR FAIL`.
-    pub is_conflict: bool,
+    pub is_constraint: bool,
 }
 
 impl Failure {
@@ -27,7 +29,7 @@ impl Failure {
         Self {
             code,
             message: message.into(),
-            is_conflict: false,
+            is_constraint: false,
         }
     }
 
@@ -35,6 +37,42 @@ impl Failure {
     pub fn busy(reason: &str) -> Self {
         let message = format!("{reason}; nothing was committed, try the transaction again");
         Self::new("SQLITE_BUSY", message)
+    }
+
+    /// The transaction has built on an old state.
+    pub fn overtaken() -> Self {
+        Self::busy("another transaction was committed first")
+    }
+
+    /// The request is wrong.
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::new("REQUEST_INVALID", message)
+    }
+
+    /// There is no database of this name.
+    pub fn missing(name: &str) -> Self {
+        let message =
+            format!("there is no database `{name}`; POST /v1/namespaces/{name}/create creates it");
+        Self::new("NAMESPACE_NOT_FOUND", message)
+    }
+
+    /// There is a database of this name already.
+    pub fn exists(name: &str) -> Self {
+        let message = format!("the database `{name}` exists already");
+        Self::new("NAMESPACE_EXISTS", message)
+    }
+
+    /// Returns whether SQLite has met a page that makes no sense.
+    pub fn is_corrupt(&self) -> bool {
+        self.code == "SQLITE_CORRUPT"
+    }
+
+    /// Has the file verified at its next use, if this failure may come from damage.
+    pub fn suspect(self, file: &OpenFile) -> Self {
+        if self.is_corrupt() {
+            *lock(&file.stored.verified_at) = None;
+        }
+        self
     }
 
     /// The transaction has ended without its client.
@@ -62,6 +100,7 @@ impl From<ProposeError> for Failure {
         match error {
             ProposeError::DiskFull => Self::new("SQLITE_FULL", error.to_string()),
             ProposeError::Unknown(_) => Self::unknown(error),
+            ProposeError::TooLarge { .. } => Self::new("SQLITE_TOOBIG", error.to_string()),
             _ => Self::no_leader(error),
         }
     }
@@ -88,7 +127,7 @@ impl From<rusqlite::Error> for Failure {
             return Self::new("STREAM_EXPIRED", text);
         }
         // A wrong type in a strict table has the code of a constraint, but no conflict clause.
-        let is_conflict = error.sqlite_error().is_some_and(|error| {
+        let is_constraint = error.sqlite_error().is_some_and(|error| {
             error.code == ErrorCode::ConstraintViolation
                 && error.extended_code.get() != SQLITE_CONSTRAINT_DATATYPE
         });
@@ -97,7 +136,7 @@ impl From<rusqlite::Error> for Failure {
             code => code,
         };
         Self {
-            is_conflict,
+            is_constraint,
             ..Self::new(code, format!("SQLite error: {text}"))
         }
     }
@@ -108,8 +147,13 @@ impl From<PagesError> for Failure {
         match error {
             PagesError::Sqlite(error) => error.into(),
             PagesError::File(error) => Self::new("SQLITE_IOERR", error.to_string()),
-            PagesError::Invalid(_) | PagesError::Damaged => {
-                Self::new("SQLITE_CORRUPT", error.to_string())
+            PagesError::Overtaken => Self::overtaken(),
+            PagesError::Damaged(finding) => {
+                let text = format!(
+                    "this database is damaged on the replica that was asked ({finding}), and is fetched again from another one; \
+                     nothing was done, try again"
+                );
+                Self::new("DATABASE_DAMAGED", text)
             }
         }
     }

@@ -19,7 +19,7 @@ use clap::Parser;
 use tokio::runtime;
 
 use crate::files::directory;
-use crate::http::connections;
+use crate::http::{Site, SiteOptions, connections};
 use crate::service::Service;
 
 /// The port that libSQL's own server has.
@@ -49,9 +49,13 @@ struct ServeOptions {
     replica: ReplicaOptions,
     #[command(flatten)]
     web: WebOptions,
-    /// A file with the token that clients must give as `authToken`. All replicas need the same
+    /// A file with the token that opens all databases, and the calls that manage them. Clients give it as `authToken`. All replicas need
+    /// the same
     #[arg(long)]
     token_file: Option<PathBuf>,
+    /// Let the host NAME.DOMAIN stand for the database NAME
+    #[arg(long)]
+    domain: Option<String>,
 }
 
 fn main() -> ExitCode {
@@ -81,10 +85,15 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     };
     let listener = options.replica.bind().await?;
     let address = listener.local_addr()?;
-    let service = Service::start(&options.replica, address.port())?;
+    // This raises the limit of open files, which says how many databases stay open.
+    let port = Port::new(listener)?;
+    let service = Service::start(&options.replica)?;
     apps_group::end_process_with(&service.replica, &options.replica, &directory::STATE)?;
-    let has_login = token.is_some();
-    let pages = http::pages(service, token);
-    let pages = options.web.guard(pages, address, has_login);
-    connections::serve(Port::new(listener)?, pages).await
+    let (has_login, domain) = (token.is_some(), options.domain.clone());
+    let mut web = options.web.clone();
+    web.allow_host
+        .extend(domain.iter().flat_map(|it| [it.clone(), format!("*.{it}")]));
+    let site = Site::new(service, SiteOptions { token, domain });
+    site.meet_peers(address.port());
+    connections::serve(port, web.guard(site.pages(), address, has_login)).await
 }

@@ -1,77 +1,110 @@
-//! One replica of the database, and what its clients share.
+//! One replica, and what the clients of all its databases share.
 
 use std::error::Error;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use apps_group::{ReplicaOptions, patiently};
-use little_raft::Replica;
-use little_raft::error::ProposeError;
-use rusqlite::Connection;
+use little_raft::error::{ProposeError, ReadError};
+use little_raft::status::StatusWatch;
+use little_raft::{Replica, ReplicaId};
 use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::failure::Failure;
-use crate::files::directory::{STATE, database};
-use crate::files::frames::Frames;
+use crate::files::database::Database;
+use crate::files::directory::STATE;
+use crate::files::open::{Change, OpenFile};
 use crate::files::pages::{Page, PagesError};
-use crate::files::turns::{Turn, Turns};
-use crate::state::machine::{Command, Machine, Outcome};
+use crate::files::turns::{Turn, lock};
+use crate::state::catalog::Record;
+use crate::state::command::{Action, Command, NewPages, Outcome};
+use crate::state::machine::{Machine, Shared};
+use crate::state::receipts::Receipt;
 use crate::state::staged::Progress;
-use crate::statements::change::Change;
-use crate::statements::client::{self, Watched};
 
 /// One entry of the log has at most so many pages: 4 MB.
 const PAGES_MAX: usize = 1_000;
+
+/// A term and its leader, if this replica knows one.
+pub type Leadership = Option<(u64, ReplicaId)>;
+
+/// A call that waits for the next read barrier.
+type Reader = oneshot::Sender<Result<(), ReadError>>;
 
 /// The parts that all clients share.
 pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
-    /// The directory with its data.
-    pub directory: PathBuf,
-    frames: Arc<Frames>,
-    turns: Arc<Turns>,
-    runtime: Handle,
-    /// Transactions that were committed here.
+    /// Its state.
+    pub state: Arc<Shared>,
+    /// Who leads.
+    pub leadership: watch::Receiver<Leadership>,
+    /// Changes that were committed here. One can have the transactions of many clients.
     pub commits: AtomicU64,
-    /// Transactions that were refused, as another one came first.
+    /// Changes that were refused, as another one came first.
     pub conflicts: AtomicU64,
+    readers: mpsc::UnboundedSender<Reader>,
+    /// The state machine stages one large change at a time.
+    staging: Mutex<()>,
+    runtime: Handle,
 }
 
 impl Service {
-    /// Starts the replica. It answers its clients at this port.
+    /// Starts the replica.
     ///
     /// # Errors
     /// If it can't start.
-    pub fn start(options: &ReplicaOptions, port: u16) -> Result<Arc<Self>, Box<dyn Error>> {
-        let open = || Machine::open(&options.data_dir, port);
+    pub fn start(options: &ReplicaOptions) -> Result<Arc<Self>, Box<dyn Error>> {
+        let open = || Machine::open(&options.data_dir);
         let machine = options.open_or_repair(&STATE, open, PagesError::is_damage)?;
+        let state = Arc::clone(&machine.shared);
+        let replica = options.start("sql", machine)?;
+        state.databases.look_after()?;
+        let (sender, leadership) = watch::channel(None);
+        tokio::spawn(follow_leadership(replica.watch_status(), sender));
+        let (readers, waiting) = mpsc::unbounded_channel();
+        tokio::spawn(pass_barriers(replica.clone(), waiting));
         Ok(Arc::new(Self {
-            directory: options.data_dir.clone(),
-            frames: machine.frames(),
-            turns: machine.turns(),
-            runtime: Handle::current(),
+            replica,
+            state,
+            leadership,
             commits: AtomicU64::default(),
             conflicts: AtomicU64::default(),
-            replica: options.start("sql", machine)?,
+            readers,
+            staging: Mutex::default(),
+            runtime: Handle::current(),
         }))
     }
 
-    /// Opens the database for a client.
+    /// Returns the database of this name, as far as this replica has applied the log.
+    pub fn find(&self, name: &str) -> Option<(Arc<Database>, Record)> {
+        let record = *lock(&self.state.catalog).databases.get(name)?;
+        Some((self.state.databases.get(record.id)?, record))
+    }
+
+    /// Returns the state and the settings of a database.
     ///
     /// # Errors
-    /// Those of SQLite.
-    pub fn open(&self) -> rusqlite::Result<(Connection, Arc<Watched>)> {
-        client::open(&database(&self.directory))
+    /// If it was deleted.
+    pub fn record(&self, database: &Database) -> Result<Record, Failure> {
+        let record = lock(&self.state.catalog).get(&database.name, database.id);
+        record.ok_or_else(|| Failure::missing(&database.name))
     }
 
-    /// Returns what shows the changes of a transaction.
-    pub fn frames(&self) -> &Frames {
-        &self.frames
+    /// Waits until everything that was committed before, on any replica, can be read here. All who come during one read barrier share
+    /// the next.
+    ///
+    /// # Errors
+    /// If the group doesn't answer.
+    pub async fn barrier(&self) -> Result<(), Failure> {
+        let (reader, passed) = oneshot::channel();
+        self.readers.send(reader).map_err(Failure::no_leader)?;
+        let passed = passed.await.map_err(Failure::no_leader)?;
+        passed.map_err(Failure::no_leader)
     }
 
-    /// Waits until everything that was committed before, on any replica, can be read here.
+    /// Does what [`barrier`](Self::barrier) does, on a thread that may wait.
     ///
     /// # Errors
     /// If the group doesn't answer.
@@ -80,21 +113,33 @@ impl Service {
         caught_up.map_err(Failure::no_leader)
     }
 
-    /// Waits for a turn to write.
+    /// Waits for a turn to write to a database.
     ///
     /// # Errors
     /// If others write for too long.
-    pub fn wait_for_turn(&self) -> Result<Turn, Failure> {
-        self.runtime.block_on(Arc::clone(&self.turns).wait())
+    pub fn wait_for_turn(&self, file: &OpenFile) -> Result<Turn, Failure> {
+        self.runtime.block_on(Arc::clone(&file.turns).wait())
     }
 
-    /// Makes the changes of a transaction on all replicas.
+    /// Makes the changes of a transaction on all replicas. With a term, only that term's leader appends them.
     ///
     /// # Errors
     /// If another transaction was committed first, or the outcome is not known.
-    pub fn commit(&self, change: Change) -> Result<(), Failure> {
+    pub fn commit(
+        &self,
+        database: &Database,
+        change: Change,
+        term: Option<u64>,
+        receipts: Vec<Receipt>,
+    ) -> Result<(), Failure> {
         let pages = change.pages.into_iter().map(Ok);
-        self.replace(change.base, change.checksum, pages)
+        self.replace(
+            database,
+            (change.base, change.checksum),
+            pages,
+            term,
+            receipts,
+        )
     }
 
     /// Replaces pages on all replicas: as many at a time as one entry has, and with the last ones all of them.
@@ -103,51 +148,83 @@ impl Service {
     /// As [`commit`](Self::commit), and those of the pages.
     pub fn replace(
         &self,
-        base: u64,
-        checksum: u64,
+        database: &Database,
+        (base, checksum): (u64, u64),
         pages: impl Iterator<Item = Result<Page, Failure>>,
+        term: Option<u64>,
+        receipts: Vec<Receipt>,
     ) -> Result<(), Failure> {
         let (mut pages, mut staged) = (pages.peekable(), Progress::default());
-        loop {
+        let mut staging = None;
+        let last = loop {
             let next: Vec<Page> = pages.by_ref().take(PAGES_MAX).collect::<Result<_, _>>()?;
             if pages.peek().is_none() {
-                let change = Command::Change {
-                    base,
-                    checksum,
-                    staged,
-                    pages: next,
-                };
-                return self.finish(&change);
+                break next;
             }
-            if staged.change == 0 {
+            if staging.is_none() {
+                staging = Some(lock(&self.staging));
                 staged.change = rand::random_range(1..=u64::MAX);
             }
             let count = next.len() as u32;
-            let stage = Command::Stage(staged, next);
-            self.propose(&stage).map_err(Failure::no_leader)?;
+            let stage = Action::Stage(staged, next).into();
+            self.propose(&stage, term).map_err(Failure::no_leader)?;
             staged.pages += count;
-        }
+        };
+        let action = Action::Change(NewPages {
+            name: database.name.clone(),
+            id: database.id,
+            base,
+            checksum,
+            staged,
+            pages: last,
+        });
+        self.carry_out(&Command { action, receipts }, term)?;
+        self.commits.fetch_add(1, Ordering::Relaxed);
+        Ok(())
     }
 
-    fn finish(&self, change: &Command) -> Result<(), Failure> {
-        match self.propose(change)? {
-            Outcome::Made => {
-                self.commits.fetch_add(1, Ordering::Relaxed);
-                Ok(())
-            }
+    /// Has all replicas carry out a command. With a term, only that term's leader appends it.
+    ///
+    /// # Errors
+    /// If it is refused, or the outcome is not known.
+    pub fn carry_out(&self, command: &Command, term: Option<u64>) -> Result<(), Failure> {
+        match self.propose(command, term)? {
+            Outcome::Made => Ok(()),
             Outcome::Conflict => {
                 self.conflicts.fetch_add(1, Ordering::Relaxed);
-                Err(Failure::busy("another transaction was committed first"))
+                Err(Failure::overtaken())
             }
-            Outcome::Invalid => {
-                let text = "all replicas have refused the change as invalid, and their output says why; nothing was committed";
+            Outcome::Missing(name) => Err(Failure::missing(&name)),
+            Outcome::Exists(name) => Err(Failure::exists(&name)),
+            Outcome::Invalid(reason) => {
+                let text = format!(
+                    "all replicas have refused the change, and nothing was committed: {reason}"
+                );
                 Err(Failure::new("SQLITE_CORRUPT", text))
             }
         }
     }
 
-    fn propose(&self, command: &Command) -> Result<Outcome, ProposeError> {
-        let proposed = self.replica.propose_with(command.to_bytes(), patiently());
+    fn propose(&self, command: &Command, term: Option<u64>) -> Result<Outcome, ProposeError> {
+        let options = term.map_or(patiently(), |term| patiently().in_term(term));
+        let proposed = self.replica.propose_with(command.to_bytes(), options);
         Ok(proposed.wait()?.response)
+    }
+}
+
+async fn pass_barriers(replica: Replica<Machine>, mut waiting: mpsc::UnboundedReceiver<Reader>) {
+    let mut readers = Vec::new();
+    while waiting.recv_many(&mut readers, usize::MAX).await > 0 {
+        let passed = replica.read_barrier().await;
+        // A reader may have left.
+        readers
+            .drain(..)
+            .for_each(|it| drop(it.send(passed.clone())));
+    }
+}
+
+async fn follow_leadership(mut replica: StatusWatch, leadership: watch::Sender<Leadership>) {
+    while let Ok(status) = replica.next().await {
+        leadership.send_replace(status.leader.map(|leader| (status.term, leader)));
     }
 }

@@ -1,204 +1,282 @@
-//! The file of a replica, and the only connection that commits to it.
+//! One database on this replica. The log says which state it must have. Its file has that state or a later one, or is damaged.
 //!
-//! A wrong change and a damaged file both show as a wrong checksum. All replicas must refuse the first, and one replica must stop for
-//! the second. So the hash of each page is kept in memory: the hashes judge a change, and the file is compared with the hashes.
+//! A damaged database stops only itself. Its changes are left out until a file from another replica takes its place.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
-use rusqlite::Connection;
+use crate::files::copy::RunningCopy;
+use crate::files::databases::Common;
+use crate::files::new_file::NewFile;
+use crate::files::open::OpenFile;
+use crate::files::pages::{Page, PagesError, Stamp};
+use crate::files::stored::{FileName, StoredFile};
+use crate::files::turns::lock;
+use crate::statements::Traffic;
 
-use crate::files::header::Field;
-use crate::files::pages::{self, PAGE_BYTES, Page, PagesError, Stamp, count, numbers, write};
-use crate::files::turns::Turns;
+/// A repair is given up if more pages change during it: 256 MB. It then begins again.
+const MISSED_MAX: usize = 1 << 16;
 
-/// The hashes of pages, by their numbers.
-type Hashes = BTreeMap<u32, u64>;
+/// The newest content of each page that has changed since a repair began.
+type Missed = BTreeMap<u32, Page>;
 
-/// The file of a replica.
+/// One database. Its locks are taken in the order of the fields, and those of its files after `missed`.
 pub struct Database {
-    path: PathBuf,
-    connection: Connection,
-    hashes: Hashes,
-    /// The stamp in the file.
-    pub stamp: Stamp,
-    /// The clients that want to write.
-    pub turns: Arc<Turns>,
+    /// The index of the entry that has created it.
+    pub id: u64,
+    /// Its name.
+    pub name: String,
+    /// What its clients share.
+    pub traffic: Traffic,
+    /// It is held during a fork on the leader, so there is one at a time.
+    forking: Mutex<()>,
+    /// `None` unless a repair runs. It is held while the file is changed or replaced.
+    missed: Mutex<Option<Missed>>,
+    open: Mutex<Option<Arc<OpenFile>>>,
+    stored: Mutex<Arc<StoredFile>>,
+    /// The last change that the log has had.
+    expected: Mutex<Stamp>,
+    copy: Mutex<Option<RunningCopy>>,
+    was_used: AtomicBool,
+    common: Arc<Common>,
 }
 
 impl Database {
-    /// Opens the file, and reads all its pages. A file that `is_new` gets its first stamp.
-    ///
-    /// # Errors
-    /// If the file can't be read, or is damaged.
-    pub fn open(path: &Path, is_new: bool) -> Result<Self, PagesError> {
-        let connection = connect(path)?;
-        // This lets SQLite make the files beside it.
-        connection.execute_batch("BEGIN IMMEDIATE")?;
-        if is_new {
-            stamp_first(&connection)?;
+    /// Touches no file.
+    pub fn new(name: FileName, common: Arc<Common>) -> Self {
+        Self {
+            id: name.id,
+            name: name.database.clone(),
+            traffic: Traffic::default(),
+            forking: Mutex::default(),
+            missed: Mutex::default(),
+            open: Mutex::default(),
+            stored: Mutex::new(common.stored_file(name)),
+            expected: Mutex::new(Stamp::of_empty_database()),
+            copy: Mutex::default(),
+            was_used: AtomicBool::default(),
+            common,
         }
-        connection.execute_batch("COMMIT; BEGIN")?;
-        let stamp = Stamp::read(&connection)?;
-        let mut hashes = Hashes::new();
-        for number in numbers(1..=count(&connection)?) {
-            hashes.extend(Page::read(&connection, number)?.map(|page| (number, page.hash())));
-        }
-        connection.execute_batch("COMMIT")?;
-        if sum(hashes.values()) != stamp.checksum {
-            return Err(PagesError::Damaged);
-        }
-        Ok(Self {
-            path: path.to_owned(),
-            connection,
-            hashes,
-            stamp,
-            turns: Arc::default(),
-        })
     }
 
-    /// Replaces some pages. `pages` is called twice, and must give the same each time.
+    /// Returns its present file.
+    pub fn stored(&self) -> Arc<StoredFile> {
+        Arc::clone(&lock(&self.stored))
+    }
+
+    /// Returns the last change that the log has had.
+    pub fn expected(&self) -> Stamp {
+        *lock(&self.expected)
+    }
+
+    /// Returns the index up to which the file has all changes, as far as is known. `None` if it is damaged.
+    pub fn index(&self) -> Option<u64> {
+        let stored = self.stored();
+        let index = stored.index.load(Ordering::SeqCst);
+        stored.damage().is_none().then_some(index)
+    }
+
+    /// Notes a state that the log has reached without a change of this file: at a start, by a snapshot, or by a fork.
+    pub fn expect(&self, stamp: Stamp) {
+        let mut missed = lock(&self.missed);
+        *missed = None;
+        *lock(&self.expected) = stamp;
+    }
+
+    /// Opens it for clients. The first use after a start reads all pages, so that nobody gets data that has rotted meanwhile.
     ///
     /// # Errors
-    /// [`PagesError::Invalid`] if the pages don't fit the database or the stamp: that is the same on all replicas, and changes nothing.
-    /// After any other error, this replica must stop.
-    pub fn change<I>(&mut self, pages: impl Fn() -> I, stamp: Stamp) -> Result<(), PagesError>
+    /// If it is damaged, and those of the disk.
+    pub fn open_verified(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
+        self.was_used.store(true, Ordering::Relaxed);
+        let file = self.open()?;
+        let mut verified_at = lock(&file.stored.verified_at);
+        if verified_at.is_none() {
+            *verified_at = Some(file.verify()?);
+        }
+        drop(verified_at);
+        Ok(file)
+    }
+
+    /// Opens it, if it is not open.
+    ///
+    /// # Errors
+    /// If it is damaged, and those of the disk.
+    pub fn open(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
+        let mut open = lock(&self.open);
+        let (stored, expected) = (self.stored(), self.expected());
+        if let Some(damage) = stored.damage() {
+            return Err(PagesError::damaged(damage));
+        }
+        let is_reached = stored.index.load(Ordering::SeqCst) >= expected.index;
+        if let Some(file) = open.as_ref() {
+            return stored.watch(is_reached.then(|| Arc::clone(file)).ok_or_else(is_behind));
+        }
+        let file = Arc::new(stored.watch(self.open_anew(&stored, expected))?);
+        *open = Some(Arc::clone(&file));
+        drop(open);
+        self.common.has_opened(self);
+        Ok(file)
+    }
+
+    fn open_anew(&self, stored: &Arc<StoredFile>, expected: Stamp) -> Result<OpenFile, PagesError> {
+        // A database gets its file when it is first used.
+        if expected.index == 0 && !stored.path.try_exists()? {
+            stored.remove();
+            NewFile::create(&self.common.directory)?.finish(&stored.path)?;
+        }
+        let file = OpenFile::open(Arc::clone(stored))?;
+        let found = file.stamp();
+        match found == expected || found.index > expected.index {
+            true => Ok(file),
+            false => Err(is_behind()),
+        }
+    }
+
+    /// Closes it, unless it is in use or was used since the last attempt. Returns whether it is closed.
+    pub fn close_if_idle(&self) -> bool {
+        if self.was_used.swap(false, Ordering::Relaxed) {
+            return false;
+        }
+        // It closes under the lock. SQLite would refuse a new connection while the last one cleans up.
+        let mut open = lock(&self.open);
+        open.take_if(|file| Arc::strong_count(file) == 1);
+        open.is_none()
+    }
+
+    /// Replaces some pages. `pages` is called more than once, and must give the same each time. Damage is no error here.
+    ///
+    /// # Errors
+    /// Those of the disk. This replica must stop then.
+    pub fn change<I>(
+        self: &Arc<Self>,
+        pages: impl Fn() -> I,
+        stamp: Stamp,
+    ) -> Result<(), PagesError>
     where
         I: Iterator<Item = Result<Page, PagesError>>,
     {
-        self.turns.take_over(&self.connection)?;
-        let judged = self.judge(pages(), stamp.checksum);
-        let (new, count) = judged.or_else(|error| self.roll_back(error))?;
-        let has_other_encoding = write(&self.connection, pages(), stamp)?;
-        self.commit(stamp, has_other_encoding)?;
-        while self.count() > count {
-            self.hashes.pop_last();
+        let mut missed = lock(&self.missed);
+        self.was_used.store(true, Ordering::Relaxed);
+        let opened = self.open();
+        match opened.and_then(|file| file.stored.watch(file.change(&pages, stamp))) {
+            Err(PagesError::Damaged(_)) => note_missed(&mut missed, pages())?,
+            changed => changed?,
         }
-        self.hashes.extend(new);
+        *lock(&self.expected) = stamp;
         Ok(())
     }
 
-    /// Replaces all pages by the `count` pages of a snapshot.
+    /// Begins to keep the changes that a damaged file misses. Returns the least index of a file that can take its place.
+    pub fn begin_repair(&self) -> u64 {
+        let mut missed = lock(&self.missed);
+        *missed = Some(Missed::new());
+        self.expected().index
+    }
+
+    /// Forgets the changes that were kept for a repair.
+    pub fn end_repair(&self) {
+        *lock(&self.missed) = None;
+    }
+
+    /// Lets a new file take the place of a damaged or an older one, and adds the changes that were kept for a repair.
     ///
     /// # Errors
-    /// If the snapshot is damaged, and those of the disk.
-    pub fn restore(
-        &mut self,
-        snapshot: &mut dyn Read,
-        count: u32,
-        stamp: Stamp,
-    ) -> Result<(), PagesError> {
-        self.turns.take_over(&self.connection)?;
-        let mut hashes = Hashes::new();
-        let pages = numbers(1..=count).map(|number| {
-            let mut content = vec![0; PAGE_BYTES];
-            snapshot.read_exact(&mut content)?;
-            let page = Page::new(number, content);
-            hashes.insert(number, page.hash());
-            Ok(page)
-        });
-        let written = write(&self.connection, pages, stamp);
-        let has_other_encoding = written.or_else(|error| self.roll_back(error))?;
-        if sum(hashes.values()) != stamp.checksum {
-            let text = "the snapshot is damaged: its checksum is wrong";
-            return self.roll_back(io::Error::other(text).into());
+    /// If these don't lead to the state of the log, and those of the disk. The old file stays then.
+    pub fn install(&self, new: NewFile) -> Result<(), PagesError> {
+        let mut missed = lock(&self.missed);
+        if self.index().is_some_and(|index| index >= new.stamp.index) {
+            return Ok(());
         }
-        self.commit(stamp, has_other_encoding)?;
-        self.hashes = hashes;
+        let mut name = self.stored().name.clone();
+        name.generation += 1;
+        let stored = self.common.stored_file(name);
+        let filled = self.fill(&stored, new, missed.take());
+        filled.inspect_err(|_| stored.give_up())?;
+        let mut open = lock(&self.open);
+        *open = None;
+        std::mem::replace(&mut *lock(&self.stored), stored).give_up();
         Ok(())
     }
 
-    fn count(&self) -> u32 {
-        self.hashes.keys().next_back().copied().unwrap_or(0)
-    }
-
-    /// Checks a change. Returns the hashes of its pages, and the number of all pages after it.
-    fn judge(
+    fn fill(
         &self,
-        pages: impl Iterator<Item = Result<Page, PagesError>>,
-        checksum: u64,
-    ) -> Result<(Hashes, u32), PagesError> {
-        let (mut new, mut count) = (Hashes::new(), self.count());
-        for page in pages {
-            let page = page?;
-            page.check()?;
-            if page.number == 1 {
-                count = Field::Count.get(&page.content);
+        stored: &Arc<StoredFile>,
+        new: NewFile,
+        missed: Option<Missed>,
+    ) -> Result<(), PagesError> {
+        let (index, expected) = (new.stamp.index, self.expected());
+        stored.remove();
+        new.finish(&stored.path)?;
+        stored.index.store(index, Ordering::SeqCst);
+        if index >= expected.index {
+            return Ok(());
+        }
+        let missed = missed.ok_or_else(is_behind)?;
+        OpenFile::open(Arc::clone(stored))?.change(|| missed.values().cloned().map(Ok), expected)
+    }
+
+    /// Makes a copy that lacks only the newest changes, and keeps it while `fork` runs.
+    ///
+    /// # Errors
+    /// If the database is damaged, and those of the disk.
+    pub fn with_copy<T>(self: &Arc<Self>, fork: impl FnOnce() -> T) -> Result<T, PagesError> {
+        let _forking = lock(&self.forking);
+        let copy = RunningCopy::new(self.open_verified()?, &self.common.directory)?;
+        *lock(&self.copy) = Some(copy);
+        let forked = fork();
+        *lock(&self.copy) = None;
+        Ok(forked)
+    }
+
+    /// Gives `target` the state that the log has for this database. If this file is damaged or ahead of the log, or the disk fails, the
+    /// target is fetched from another replica like a damaged database.
+    pub fn fork(self: &Arc<Self>, target: &Arc<Self>) {
+        let stamp = self.expected();
+        // The copy is durable before this file changes again. So it is there if the entry is applied again after a restart.
+        if stamp.index > 0 && !target.stored().path.exists() {
+            let copied = self.copy_at(stamp).and_then(|new| target.install(new));
+            if let Err(error) = copied {
+                let text = format!("it could not be copied here: {error}");
+                drop(target.stored().watch::<()>(Err(PagesError::Damaged(text))));
             }
-            new.insert(page.number, page.hash());
         }
-        if new.keys().any(|number| *number > count) {
-            return Err(PagesError::Invalid("a page is behind the end"));
-        }
-        if !numbers(self.count() + 1..=count).all(|number| new.contains_key(&number)) {
-            return Err(PagesError::Invalid("a new page is missing"));
-        }
-        let mut after = self.stamp.checksum.wrapping_add(sum(new.values()));
-        let cut_off = numbers(count.saturating_add(1)..=self.count());
-        for number in new.keys().copied().chain(cut_off) {
-            after = after.wrapping_sub(self.verified_hash(number)?);
-        }
-        match after == checksum {
-            true => Ok((new, count)),
-            false => Err(PagesError::Invalid("its checksum is wrong")),
-        }
+        target.expect(stamp);
     }
 
-    /// Returns the hash of a page after comparing it with the file, or 0 if there is no such page.
-    fn verified_hash(&self, number: u32) -> Result<u64, PagesError> {
-        let found = Page::read(&self.connection, number)?.map(|page| page.hash());
-        match found.as_ref() == self.hashes.get(&number) {
-            true => Ok(found.unwrap_or(0)),
-            false => Err(PagesError::Damaged),
-        }
-    }
-
-    fn roll_back<T>(&self, error: PagesError) -> Result<T, PagesError> {
-        // SQLite does it by itself after some errors.
-        if !self.connection.is_autocommit() {
-            self.connection.execute_batch("ROLLBACK")?;
-        }
-        Err(error)
-    }
-
-    fn commit(&mut self, stamp: Stamp, has_other_encoding: bool) -> Result<(), PagesError> {
-        self.connection.execute_batch("COMMIT")?;
-        self.stamp = stamp;
-        if has_other_encoding {
-            // A connection keeps its first encoding. The new one opens before the old one closes, so the write-ahead log stays.
-            self.connection = connect(&self.path)?;
-        }
-        // SQLite doesn't know that pages in its memory mean something else now.
-        Ok(self.connection.release_memory()?)
+    fn copy_at(self: &Arc<Self>, stamp: Stamp) -> Result<NewFile, PagesError> {
+        let file = self.open()?;
+        let prepared = lock(&self.copy).take();
+        let copy = prepared.map_or_else(|| RunningCopy::new(file, &self.common.directory), Ok);
+        let new = copy?.finish()?;
+        (new.stamp == stamp)
+            .then_some(new)
+            .ok_or(PagesError::Overtaken)
     }
 }
 
-fn sum<'a>(hashes: impl Iterator<Item = &'a u64>) -> u64 {
-    hashes.fold(0, |sum, hash| sum.wrapping_add(*hash))
+fn is_behind() -> PagesError {
+    PagesError::damaged("the file lacks committed changes")
 }
 
-fn connect(path: &Path) -> Result<Connection, PagesError> {
-    let connection = pages::open(path)?;
-    connection.execute_batch("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL")?;
-    if connection.prepare("SELECT * FROM sqlite_dbpage").is_err() {
-        let text = "SQLite was built without the settings of `apps/.cargo/config.toml`: build this program in the folder `apps`";
-        return Err(io::Error::other(text).into());
-    }
-    Ok(connection)
-}
-
-/// Gives a new database its checksum.
-fn stamp_first(connection: &Connection) -> Result<(), PagesError> {
-    if count(connection)? > 1 {
-        let text = "the file `position` is missing beside the database: replace this replica";
-        return Err(io::Error::other(text).into());
-    }
-    let first = Page::read(connection, 1)?;
-    let stamp = Stamp {
-        index: 0,
-        checksum: first.map_or(0, |page| page.hash()),
+fn note_missed(
+    missed: &mut Option<Missed>,
+    pages: impl Iterator<Item = Result<Page, PagesError>>,
+) -> Result<(), PagesError> {
+    let Some(mut kept) = missed.take() else {
+        return Ok(());
     };
-    write(connection, [], stamp).map(drop)
+    for page in pages {
+        let page = page?;
+        kept.insert(page.number, page);
+        if kept.len() > MISSED_MAX {
+            return Ok(());
+        }
+    }
+    if let Some(count) = kept.get(&1).and_then(Page::count) {
+        kept.split_off(&count.saturating_add(1));
+    }
+    *missed = Some(kept);
+    Ok(())
 }

@@ -1,88 +1,116 @@
 //! The files in a replica's directory. Only their owner can read them.
 
-use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
-/// The name of the database. SQLite's files beside it begin with this name, and get its mode.
-const DATABASE: &str = "database.sqlite";
-/// The file that says where a restart begins.
-pub const POSITION: &str = "position";
-/// The files of the state, in the order in which they are given up. A database without its position would be taken for a new one.
-pub const STATE: [&str; 4] = [
-    DATABASE,
-    "database.sqlite-wal",
-    "database.sqlite-shm",
-    POSITION,
-];
+/// The folder with the files of all databases.
+pub const DATABASES: &str = "databases";
+/// The file that says which databases there are, and where a restart begins.
+pub const CATALOG: &str = "catalog";
+/// The files of the state, in the order in which they are given up. Databases without their catalog are refused.
+pub const STATE: [&str; 2] = [DATABASES, CATALOG];
 /// The beginning of the names of files with staged pages.
 pub const STAGED: &str = "staged-";
-/// The beginning of the names of files that are uploaded.
-const UPLOAD: &str = "upload-";
-const PRIVATE: u32 = 0o600;
+/// The beginning of the names of files that are uploaded, copied or fetched.
+const UNFINISHED: &str = "upload-";
 
-/// Returns the path of the database.
-pub fn database(directory: &Path) -> PathBuf {
-    directory.join(DATABASE)
+/// Returns the path of a file that SQLite keeps beside a database.
+pub fn beside(database: &Path, suffix: &str) -> PathBuf {
+    let mut path = database.as_os_str().to_owned();
+    path.push(suffix);
+    path.into()
 }
 
-/// Creates the directory and an empty database if they are missing. Makes existing files private, and removes unfinished uploads.
+/// Creates the directory if it is missing, and removes unfinished files.
 ///
 /// # Errors
 /// Those of the disk.
 pub fn prepare(directory: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
-    builder.recursive(true).mode(0o700).create(directory)?;
-    // SQLite would create it for all to read.
-    let mut new = File::options();
-    new.write(true).create_new(true).mode(PRIVATE);
-    match new.open(database(directory)) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-        _ => {}
+    builder.recursive(true).mode(0o700);
+    builder.create(directory.join(DATABASES))?;
+    for path in files_that_begin(directory, UNFINISHED)? {
+        fs::remove_file(path)?;
     }
-    for file in fs::read_dir(directory)? {
-        let path = file?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let begins = |beginning: &&str| name.starts_with(*beginning);
-        if begins(&UPLOAD) {
-            fs::remove_file(&path)?;
-        } else if [DATABASE, POSITION, STAGED].iter().any(begins) {
-            fs::set_permissions(&path, Permissions::from_mode(PRIVATE))?;
-        }
-    }
-    Ok(())
+    // A killed process may have renamed a file only in the system's memory.
+    flush_names(&directory.join(DATABASES))?;
+    flush_names(directory)
 }
 
-/// Creates a file, or empties it.
+/// Returns the files of a folder whose names begin with this text.
+///
+/// # Errors
+/// Those of the disk.
+pub fn files_that_begin(folder: &Path, beginning: &str) -> io::Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for file in fs::read_dir(folder)? {
+        let file = file?;
+        if file.file_name().to_string_lossy().starts_with(beginning) {
+            paths.push(file.path());
+        }
+    }
+    Ok(paths)
+}
+
+/// Opens a file, and creates it if it is missing.
 ///
 /// # Errors
 /// Those of the disk.
 pub fn create(path: &Path) -> io::Result<File> {
     let mut options = File::options();
-    options.create(true).truncate(true).read(true).write(true);
-    options.mode(PRIVATE).open(path)
+    options.create(true).truncate(false).read(true).write(true);
+    options.mode(0o600).open(path)
 }
 
-/// Creates a file for an upload. It is removed when it is dropped.
+/// Creates a file that is removed when it is dropped, or at the next start.
 ///
 /// # Errors
 /// Those of the disk.
-pub fn create_upload(directory: &Path) -> io::Result<NamedTempFile> {
-    NamedTempFile::with_prefix_in(UPLOAD, directory)
+pub fn create_unfinished(directory: &Path) -> io::Result<NamedTempFile> {
+    NamedTempFile::with_prefix_in(UNFINISHED, directory)
 }
 
-/// Writes a small file durably, as a whole or not at all.
+/// Writes a file durably, as a whole or not at all.
 ///
 /// # Errors
 /// Those of the disk.
 pub fn write_whole(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let new = directory.join(format!("{name}.new"));
-    let mut file = create(&new)?;
+    let mut file = create_unfinished(directory)?;
     file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(new, directory.join(name))?;
-    File::open(directory)?.sync_all()
+    file.as_file().sync_all()?;
+    file.persist(directory.join(name))?;
+    flush_names(directory)
+}
+
+/// Flushes the names of a folder's files.
+///
+/// # Errors
+/// Those of the disk.
+pub fn flush_names(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+/// Flushes all files on the file system of this folder.
+///
+/// # Errors
+/// Those of the disk since the folder was opened. Only Linux tells them.
+pub fn flush_file_system(folder: &File) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::fs::syncfs(folder)?;
+    #[cfg(not(target_os = "linux"))]
+    rustix::fs::sync();
+    folder.sync_all()
+}
+
+/// Returns the free room on the disk, in bytes.
+///
+/// # Errors
+/// Those of the disk.
+pub fn free_bytes(directory: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(directory)?;
+    Ok(disk.f_bavail * disk.f_frsize)
 }

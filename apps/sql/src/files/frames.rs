@@ -7,6 +7,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use crate::files::directory::beside;
+
 /// Each block of the index has so many numbers of four bytes. A table follows that SQLite searches.
 const NUMBERS: u64 = 4_096;
 const BLOCK_BYTES: u64 = 32 << 10;
@@ -15,35 +17,27 @@ const HEADER_NUMBERS: u64 = 34;
 /// The place in the header that says how many frames are committed.
 const COMMITTED: u64 = 16;
 
-/// The write-ahead log of a database, and its index. They stay open: to close a file would end the locks that SQLite has on it.
+/// The index of a database's write-ahead log. It stays open: to close a file would end the locks that SQLite has on it.
 pub struct Frames {
-    log: File,
     index: File,
 }
 
 impl Frames {
-    /// Opens the files beside a database. A connection must have written to it, and stay open.
+    /// Opens the index beside a database. A connection must have read from it, and stay open.
     ///
     /// # Errors
-    /// If they can't be opened.
+    /// If it can't be opened.
     pub fn open(database: &Path) -> io::Result<Self> {
-        let beside = |suffix: &str| {
-            let mut path = database.as_os_str().to_owned();
-            path.push(suffix);
-            File::open(path)
-        };
-        Ok(Self {
-            log: beside("-wal")?,
-            index: beside("-shm")?,
-        })
+        let index = File::open(beside(database, "-shm"))?;
+        Ok(Self { index })
     }
 
-    /// Flushes all commits to the disk.
+    /// Returns the numbers of all pages in the log, and perhaps of others. Only these can be newer than the database's own file.
     ///
     /// # Errors
-    /// Those of the disk.
-    pub fn flush(&self) -> io::Result<()> {
-        self.log.sync_data()
+    /// If the index can't be read.
+    pub fn all(&self) -> io::Result<Vec<u32>> {
+        self.after(0)
     }
 
     /// Returns the numbers of all pages that the transaction has written to the log. Others can be among them: where a block begins, the
@@ -54,7 +48,11 @@ impl Frames {
     pub fn uncommitted(&self) -> io::Result<Vec<u32>> {
         let mut committed = [0; 4];
         self.index.read_exact_at(&mut committed, COMMITTED)?;
-        let first = HEADER_NUMBERS + u64::from(number(&committed));
+        self.after(number(&committed))
+    }
+
+    fn after(&self, frames: u32) -> io::Result<Vec<u32>> {
+        let first = HEADER_NUMBERS + u64::from(frames);
         let (mut block, mut skipped) = (first / NUMBERS, first % NUMBERS);
         let mut pages = Vec::new();
         loop {

@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use crate::files::pages::PAGE_BYTES;
 
+/// The length of the header.
+pub const HEADER_BYTES: usize = 100;
 const MAGIC: &[u8] = b"SQLite format 3\0";
 const PAGE_SIZE: Range<usize> = 16..18;
 /// Both bytes are 1 in a file without a write-ahead log, and 2 in a file with one. SQLite doesn't write to files with higher versions.
@@ -38,6 +40,17 @@ impl Field {
     pub fn set(self, first: &mut [u8], value: u32) {
         first[self as usize..][..4].copy_from_slice(&value.to_be_bytes());
     }
+}
+
+/// Writes what SQLite writes into the first page of a new file. The page must be all zeros.
+pub fn for_empty_database(first: &mut [u8]) {
+    /// The table of the schema follows the header. It is one leaf without rows.
+    const LEAF: [u8; 7] = [13, 0, 0, 0, 0, (PAGE_BYTES >> 8) as u8, 0];
+    first[..MAGIC.len()].copy_from_slice(MAGIC);
+    first[PAGE_SIZE].copy_from_slice(&(PAGE_BYTES as u16).to_be_bytes());
+    first[FRACTIONS].copy_from_slice(&[64, 32, 32]);
+    for_replicas(first, 1);
+    first[HEADER_BYTES..][..LEAF.len()].copy_from_slice(&LEAF);
 }
 
 /// Changes the header of a file with `count` pages so that replicas can use the file.

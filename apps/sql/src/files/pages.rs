@@ -5,7 +5,8 @@ use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 
 use bytes::Bytes;
-use rusqlite::{Connection, OptionalExtension, params};
+use rusqlite::ffi::{SQLITE_IOERR_CORRUPTFS, SQLITE_IOERR_READ};
+use rusqlite::{Connection, OpenFlags, OptionalExtension, params};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -17,7 +18,7 @@ pub const PAGE_BYTES: usize = 4096;
 /// SQLite locks the bytes of this page, and stores nothing there.
 pub const LOCK_PAGE: u32 = (1 << 30) / PAGE_BYTES as u32 + 1;
 /// The bytes of the first page that have its [`Stamp`].
-const STAMP: Range<usize> = 72..88;
+pub const STAMP: Range<usize> = 72..88;
 
 /// A page with its number. The first has the number 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,26 +47,30 @@ pub enum PagesError {
     /// A file has failed.
     #[error("{0}")]
     File(#[from] io::Error),
-    /// The pages of a command are wrong. Every replica finds that.
-    #[error("the change is invalid, and was not made: {0}")]
-    Invalid(&'static str),
     /// The files of this replica are wrong.
-    #[error(
-        "the database is no longer the same as on other replicas; it heals at a start, if another replica is up"
-    )]
-    Damaged,
+    #[error("{0}")]
+    Damaged(String),
+    /// The database has changed since a transaction began.
+    #[error("another transaction was committed first")]
+    Overtaken,
 }
 
 impl PagesError {
-    /// Whether the database is not what was written.
+    /// Creates the error for a wrong file.
+    pub fn damaged(finding: &str) -> Self {
+        Self::Damaged(finding.to_owned())
+    }
+
+    /// Whether the database is not what was written. A full disk is no damage.
     pub fn is_damage(&self) -> bool {
         use rusqlite::ErrorCode::{DatabaseCorrupt, NotADatabase};
         match self {
-            Self::Sqlite(error) => matches!(
-                error.sqlite_error_code(),
-                Some(DatabaseCorrupt | NotADatabase)
-            ),
-            other => matches!(other, Self::Damaged),
+            Self::Sqlite(error) => error.sqlite_error().is_some_and(|error| {
+                let unreadable = [SQLITE_IOERR_READ, SQLITE_IOERR_CORRUPTFS];
+                matches!(error.code, DatabaseCorrupt | NotADatabase)
+                    || unreadable.contains(&error.extended_code.get())
+            }),
+            other => matches!(other, Self::Damaged(_)),
         }
     }
 }
@@ -85,6 +90,13 @@ impl Page {
         }
     }
 
+    /// The only page of a database in which nothing was ever written.
+    pub fn of_empty_database() -> Self {
+        let mut content = vec![0; PAGE_BYTES];
+        header::for_empty_database(&mut content);
+        Self::new(1, content)
+    }
+
     /// Reads a page of the state that this connection sees, if there is one.
     ///
     /// # Errors
@@ -98,18 +110,21 @@ impl Page {
     ///
     /// # Errors
     /// If no database of a replica can have it.
-    pub fn check(&self) -> Result<(), PagesError> {
+    pub fn check(&self) -> Result<(), &'static str> {
         if self.content.len() != PAGE_BYTES {
-            return Err(PagesError::Invalid("a page has a wrong length"));
+            return Err("a page has a wrong length");
         }
         match self.number {
-            0 | LOCK_PAGE => Err(PagesError::Invalid("a page has a wrong number")),
-            1 if *self != Self::new(1, self.content.to_vec()) => {
-                Err(PagesError::Invalid("the first page has a stamp"))
-            }
-            1 => header::check(&self.content).map_err(PagesError::Invalid),
+            0 | LOCK_PAGE => Err("a page has a wrong number"),
+            1 if *self != Self::new(1, self.content.to_vec()) => Err("the first page has a stamp"),
+            1 => header::check(&self.content),
             _ => Ok(()),
         }
+    }
+
+    /// The number of all pages, if this is the first one.
+    pub fn count(&self) -> Option<u32> {
+        (self.number == 1).then(|| Field::Count.get(&self.content))
     }
 
     /// Its part of the checksum.
@@ -119,6 +134,17 @@ impl Page {
 }
 
 impl Stamp {
+    /// The stamp of a database in which nothing was ever written.
+    pub fn of_empty_database() -> Self {
+        let checksum = Page::of_empty_database().hash();
+        Self { index: 0, checksum }
+    }
+
+    /// The bytes for the first page.
+    pub fn to_bytes(self) -> Vec<u8> {
+        [self.index, self.checksum].map(u64::to_le_bytes).concat()
+    }
+
     /// Reads the stamp of the state that this connection sees.
     ///
     /// # Errors
@@ -135,12 +161,21 @@ impl Stamp {
     }
 }
 
+/// Opens a database that exists. SQLite would otherwise create an empty one in the place of a lost file.
+///
+/// # Errors
+/// Those of SQLite.
+pub fn connect(path: &Path) -> rusqlite::Result<Connection> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    Connection::open_with_flags(path, flags)
+}
+
 /// Opens a database for its pages. The connection works whatever they contain.
 ///
 /// # Errors
 /// Those of SQLite.
 pub fn open(path: &Path) -> rusqlite::Result<Connection> {
-    let connection = Connection::open(path)?;
+    let connection = connect(path)?;
     // SQLite would otherwise refuse all statements if it can't parse the schema.
     connection.execute_batch("PRAGMA writable_schema = ON")?;
     Ok(connection)
@@ -175,20 +210,35 @@ pub fn checksum_with(
     };
     for page in pages {
         let page = page?;
-        if page.number == 1 {
-            after = Field::Count.get(&page.content);
-        }
+        after = page.count().unwrap_or(after);
         checksum = checksum
             .wrapping_sub(old(page.number)?)
             .wrapping_add(page.hash());
     }
-    for number in numbers(after + 1..=before) {
+    for number in numbers(after.saturating_add(1)..=before) {
         checksum = checksum.wrapping_sub(old(number)?);
     }
     Ok(checksum)
 }
 
-/// Replaces pages, as the last part of a transaction. Returns whether texts have another encoding now.
+/// The parts of a header that concern open connections.
+#[derive(PartialEq, Eq)]
+pub struct Schema {
+    cookie: u32,
+    /// The encoding of texts. A connection keeps its first one.
+    pub encoding: u32,
+}
+
+impl Schema {
+    fn of(first: &[u8]) -> Self {
+        Self {
+            cookie: Field::SchemaCookie.get(first),
+            encoding: Field::Encoding.get(first),
+        }
+    }
+}
+
+/// Replaces pages, as the last part of a transaction. Returns the schema before and after.
 ///
 /// # Errors
 /// Those of SQLite, and of the pages.
@@ -196,9 +246,9 @@ pub fn write(
     connection: &Connection,
     pages: impl IntoIterator<Item = Result<Page, PagesError>>,
     stamp: Stamp,
-) -> Result<bool, PagesError> {
-    let mut first = read(connection, 1)?.unwrap_or_else(|| vec![0; PAGE_BYTES]);
-    let encoding = Field::Encoding.get(&first);
+) -> Result<(Schema, Schema), PagesError> {
+    let mut first = read(connection, 1)?.ok_or_else(|| PagesError::damaged("the file is empty"))?;
+    let before = Schema::of(&first);
     let write = "INSERT INTO main.sqlite_dbpage (pgno, data) VALUES (?, ?)";
     let mut write = connection.prepare_cached(write)?;
     for page in pages {
@@ -210,11 +260,21 @@ pub fn write(
                 .map(drop)?,
         }
     }
-    let stamp = [stamp.index, stamp.checksum].map(u64::to_le_bytes).concat();
-    first[STAMP].copy_from_slice(&stamp);
+    first[STAMP].copy_from_slice(&stamp.to_bytes());
     // With the first page, SQLite notices that tables may have changed, and reads the others. So it comes last.
     write.execute(params![1, first])?;
-    Ok(Field::Encoding.get(&first) != encoding)
+    Ok((before, Schema::of(&first)))
+}
+
+/// Checks that this program can read and write pages.
+///
+/// # Errors
+/// If SQLite was built without that.
+pub fn check_build() -> io::Result<()> {
+    let connection = Connection::open_in_memory().map_err(io::Error::other)?;
+    let text = "SQLite was built without the settings of `apps/.cargo/config.toml`: build this program in the folder `apps`";
+    let prepared = connection.prepare("SELECT * FROM sqlite_dbpage").map(drop);
+    prepared.map_err(|_| io::Error::other(text))
 }
 
 fn read(connection: &Connection, number: u32) -> rusqlite::Result<Option<Vec<u8>>> {

@@ -87,14 +87,14 @@ impl Turn {
 
     /// The transaction has ended. Returns whether its changes may be proposed: if not, the replica changes the database itself, and waits
     /// for the connection.
-    pub fn has_written(&self) -> bool {
+    pub fn end_writing(&self) -> bool {
         lock(&self.turns.writer).take().is_some()
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.has_written();
+        self.end_writing();
     }
 }
 

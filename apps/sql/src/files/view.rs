@@ -1,46 +1,12 @@
-//! The database as it is at one moment, while others go on writing.
+//! A database as it is at one moment, while others go on writing.
 
-use std::io::{self, Read, Write};
-use std::path::Path;
+use std::io::{self, Write};
+use std::sync::Arc;
 
-use little_raft::Snapshot;
 use rusqlite::Connection;
-use serde::{Deserialize, Serialize};
 
-use crate::files::directory::database;
+use crate::files::open::OpenFile;
 use crate::files::pages::{self, Page, PagesError, Stamp, count, numbers};
-use crate::state::staged::{Progress, Staged};
-
-/// The beginning of a snapshot. All pages follow, and then the staged ones.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Header {
-    /// The last change.
-    pub stamp: Stamp,
-    /// The number of pages.
-    pub count: u32,
-    /// The staged pages.
-    pub staged: Progress,
-}
-
-impl Header {
-    /// Reads it, behind its length.
-    ///
-    /// # Errors
-    /// Those of the source, and if this is no header.
-    pub fn read(from: &mut dyn Read) -> io::Result<Self> {
-        let mut length = [0];
-        from.read_exact(&mut length)?;
-        let mut bytes = vec![0; length[0].into()];
-        from.read_exact(&mut bytes)?;
-        postcard::from_bytes(&bytes).map_err(io::Error::other)
-    }
-
-    fn write_to(self, out: &mut dyn Write) -> io::Result<()> {
-        let bytes = postcard::to_stdvec(&self).map_err(io::Error::other)?;
-        out.write_all(&[bytes.len() as u8])?;
-        out.write_all(&bytes)
-    }
-}
 
 /// The database as it was when this was opened.
 pub struct View {
@@ -49,27 +15,41 @@ pub struct View {
     pub stamp: Stamp,
     /// The number of pages.
     pub count: u32,
+    file: Arc<OpenFile>,
 }
 
 impl View {
-    /// Opens the database in a replica's directory.
+    /// Looks at the newest state of a file.
     ///
     /// # Errors
     /// Those of SQLite.
-    pub fn open(directory: &Path) -> rusqlite::Result<Self> {
-        let connection = pages::open(&database(directory))?;
-        // The first read decides what this connection sees from now on.
-        connection.execute_batch("BEGIN")?;
+    pub fn open(file: Arc<OpenFile>) -> Result<Self, PagesError> {
+        let opened = pages::open(&file.stored.path).and_then(|connection| {
+            // The first read decides what this connection sees from now on.
+            connection.execute_batch("BEGIN")?;
+            Ok((Stamp::read(&connection)?, count(&connection)?, connection))
+        });
+        let (stamp, count, connection) = file.stored.watch(opened.map_err(Into::into))?;
         Ok(Self {
-            stamp: Stamp::read(&connection)?,
-            count: count(&connection)?,
             connection,
+            stamp,
+            count,
+            file,
         })
     }
 
-    /// Returns all pages.
+    /// Returns all pages. If their checksum is wrong, an error takes the place of the last one.
     pub fn pages(&self) -> impl Iterator<Item = Result<Page, PagesError>> + '_ {
-        numbers(1..=self.count).map(|number| self.page(number))
+        let mut checksum = 0_u64;
+        numbers(1..=self.count).map(move |number| {
+            let page = self.page(number)?;
+            checksum = checksum.wrapping_add(page.hash());
+            if number == self.count && checksum != self.stamp.checksum {
+                let wrong = PagesError::damaged("the checksum of its pages is wrong");
+                return self.file.stored.watch(Err(wrong));
+            }
+            Ok(page)
+        })
     }
 
     /// Returns one page.
@@ -77,30 +57,21 @@ impl View {
     /// # Errors
     /// If it is missing, and those of SQLite.
     pub fn page(&self, number: u32) -> Result<Page, PagesError> {
-        let page = Page::read(&self.connection, number)?;
-        page.ok_or_else(|| io::Error::other(format!("page {number} is missing")).into())
+        let page = Page::read(&self.connection, number).map_err(PagesError::from);
+        let page = page.and_then(|it| it.ok_or_else(|| PagesError::damaged("a page is missing")));
+        self.file.stored.watch(page)
     }
-}
 
-/// All that a replica needs to go on: the database, and what is staged.
-pub struct FullSnapshot {
-    /// The database.
-    pub view: View,
-    /// The staged pages.
-    pub staged: Staged,
-}
-
-impl Snapshot for FullSnapshot {
-    fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        let header = Header {
-            stamp: self.view.stamp,
-            count: self.view.count,
-            staged: self.staged.progress,
-        };
-        header.write_to(out)?;
-        for page in self.view.pages() {
+    /// Writes all for [`NewFile::receive`](crate::files::new_file::NewFile::receive) on another replica.
+    ///
+    /// # Errors
+    /// Those of both sides.
+    pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+        out.write_all(&self.stamp.to_bytes())?;
+        out.write_all(&self.count.to_le_bytes())?;
+        for page in self.pages() {
             out.write_all(&page.map_err(io::Error::other)?.content)?;
         }
-        self.staged.write_to(out)
+        Ok(())
     }
 }

@@ -41,7 +41,7 @@ pub async fn collect(State(budget): State<MemoryBudget>, request: Request, next:
         Ok(Ok((body, _permit))) => next.run(Request::from_parts(parts, body.into())).await,
         Ok(Err((status, failure))) => refuse(status, failure),
         Err(_) => {
-            let failure = invalid("the rest of the body hasn't come");
+            let failure = Failure::invalid("the rest of the body hasn't come");
             refuse(StatusCode::REQUEST_TIMEOUT, failure)
         }
     }
@@ -55,11 +55,16 @@ impl MemoryBudget {
         let (mut whole, mut permit) = (Vec::new(), self.take(0)?);
         let mut body = body.into_data_stream();
         while let Some(bytes) = body.next().await {
-            let cut_off = |_| (StatusCode::BAD_REQUEST, invalid("the body is cut off"));
+            let cut_off = |_| {
+                (
+                    StatusCode::BAD_REQUEST,
+                    Failure::invalid("the body is cut off"),
+                )
+            };
             let bytes = bytes.map_err(cut_off)?;
             let length = whole.len() + bytes.len();
             if length > BODY_MAX {
-                let failure = invalid(&format!("the body has more than {BODY_MAX} bytes"));
+                let failure = Failure::invalid(format!("the body has more than {BODY_MAX} bytes"));
                 return Err((StatusCode::PAYLOAD_TOO_LARGE, failure));
             }
             permit.merge(self.take(length.saturating_sub(FREE) - permit.num_permits())?);
@@ -74,8 +79,4 @@ impl MemoryBudget {
             (StatusCode::SERVICE_UNAVAILABLE, failure)
         })
     }
-}
-
-fn invalid(text: &str) -> Failure {
-    Failure::new("REQUEST_INVALID", text)
 }

@@ -20,6 +20,8 @@ pub async fn serve(mut port: Port, pages: Router) -> ! {
     http.max_buf_size(HEAD_MAX);
     loop {
         let (stream, _) = port.accept().await;
+        // An answer in parts must not wait for acknowledgements. This fails only if the client has gone.
+        let _ = stream.set_nodelay(true);
         let pages = TowerToHyperService::new(pages.clone());
         let stream = WatchedStream::new(stream);
         let hung_up = stream.hung_up();

@@ -1,144 +1,220 @@
 //! Calls go to the leader, from whatever replica a client has asked: transactions live there, and others would only stand in its way.
+//!
+//! If the leader dies, the log tells what became of the call ([`receipts`](crate::state::receipts)). It is then answered from there, or goes
+//! to the next leader.
 
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::header::{HOST, ORIGIN};
 use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use little_raft::ReplicaId;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::failure::Failure;
-use crate::files::turns::lock;
-use crate::http::connections::IDLE_MAX;
-use crate::http::{READS, Site, refuse};
-use crate::service::Service;
+use crate::http::calls::json;
+use crate::http::names::{ENCODED_NAME, NAME, Name};
+use crate::http::peers::Unanswered;
+use crate::http::{READS, Site};
+use crate::state::receipts::{Awaited, Found};
+use crate::statements::call::Origin;
 
-/// A replica has sent this call on. If the next one doesn't lead either, it says so.
+/// A replica has sent this call on, for a term and under a number: `TERM NUMBER`.
 const PASSED: HeaderName = HeaderName::from_static("x-little-raft-passed");
 /// Time after which a call is given up for which no leader was found.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Time between two attempts.
-const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(20);
 
-/// The way to the leader.
-pub struct Leader {
-    client: Client<HttpConnector, Body>,
-    /// The address at which a leader of this term answers its clients.
-    known: Mutex<Option<(ReplicaId, u64, String)>>,
+/// Marks the answer to a call that has done nothing, because this replica doesn't lead any more.
+#[derive(Clone)]
+pub struct NothingDone;
+
+/// A call that can be tried more than once.
+struct Pending {
+    site: Arc<Site>,
+    parts: Parts,
+    body: Bytes,
+    next: Next,
 }
 
-/// Why a call has no answer.
-enum Unanswered {
-    /// It was not carried out.
-    Refused,
-    /// Perhaps it was carried out.
-    Lost(String),
-}
-
-impl Default for Leader {
-    fn default() -> Self {
-        let mut client = Client::builder(TokioExecutor::new());
-        // A call must not be sent on a connection that the leader is about to close.
-        client.pool_idle_timeout(IDLE_MAX / 2);
-        Self {
-            client: client.build_http(),
-            known: Mutex::default(),
-        }
-    }
-}
-
-/// Answers a call here if this replica leads, and has the leader answer it otherwise.
-pub async fn pass(State(site): State<Site>, request: Request, next: Next) -> Response {
-    if request.headers().contains_key(READS) {
+/// Answers a call here if this replica leads, and has the leader answer it otherwise. The call gets its [`Origin`].
+pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -> Response {
+    let is_statement = !request.uri().path().starts_with("/v1/");
+    if is_statement && request.headers().contains_key(READS) {
         return next.run(request).await;
     }
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, usize::MAX).await;
     let body = body.expect("`bodies::collect` has read it into memory");
-    let begun = Instant::now();
-    while begun.elapsed() < PATIENCE {
-        let replica = &site.service.replica;
-        if replica.status().leader == Some(replica.id()) {
-            return next.run(Request::from_parts(parts, body.into())).await;
+    let passed = parts.headers.get(PASSED).map(origin);
+    let call = Pending {
+        site,
+        parts,
+        body,
+        next,
+    };
+    match passed {
+        None => call.find_leader().await,
+        Some(origin) => {
+            let misdirected = (StatusCode::MISDIRECTED_REQUEST, "another replica leads");
+            let answer = call.answer_here(origin.unwrap_or_default()).await;
+            answer.unwrap_or_else(|| misdirected.into_response())
         }
-        if parts.headers.contains_key(PASSED) {
-            return (StatusCode::MISDIRECTED_REQUEST, "another replica leads").into_response();
-        }
-        if let Some(address) = site.leader.address(&site.service).await {
-            match site.leader.send(&address, &parts, body.clone()).await {
-                Ok(answer) => return answer,
-                Err(Unanswered::Refused) => {}
-                Err(Unanswered::Lost(error)) => {
-                    return refuse(StatusCode::BAD_GATEWAY, Failure::unknown(error));
-                }
-            }
-        }
-        sleep(PAUSE).await;
     }
-    let failure = Failure::no_leader("no majority of the replicas answers");
-    refuse(StatusCode::SERVICE_UNAVAILABLE, failure)
 }
 
-impl Leader {
-    /// The address at which the leader answers its clients: the host at which other replicas reach it, and a port that it tells.
-    async fn address(&self, service: &Service) -> Option<String> {
-        let replica = &service.replica;
-        let status = replica.status();
-        let leader = status.leader?;
-        if let Some((id, term, address)) = &*lock(&self.known)
-            && (*id, *term) == (leader, status.term)
-        {
-            return Some(address.clone());
+/// Has the leader take an upload, where it waits for its turn like any other write. Its body is not kept, so there is one attempt.
+pub async fn pass_upload(
+    State(site): State<Arc<Site>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Failure> {
+    let leadership = *site.service.leadership.borrow();
+    let is_passed = request.headers().contains_key(PASSED);
+    let Some((term, leader)) = leadership.filter(|(_, it)| *it != site.id && !is_passed) else {
+        return Ok(next.run(request).await);
+    };
+    match site.peers.send(leader, passed(request, term, 0)).await {
+        Ok(answer) => Ok(answer.map(Body::new)),
+        Err(Unanswered::Refused) => Err(Failure::no_leader("the leader can't be reached")),
+        Err(Unanswered::Lost(reason)) => Err(Failure::unknown(reason)),
+    }
+}
+
+/// Returns a call as the leader gets it.
+fn passed(mut request: Request, term: u64, number: u128) -> Request {
+    let Name(name) = request
+        .extensions_mut()
+        .remove()
+        .expect("each call has one");
+    let header = |text: String| HeaderValue::try_from(text).expect("it is plain text");
+    let headers = request.headers_mut();
+    headers.insert(PASSED, header(format!("{term} {number}")));
+    headers.insert(NAME, header(name));
+    headers.remove(ENCODED_NAME);
+    request
+}
+
+fn origin(header: &HeaderValue) -> Option<Origin> {
+    let (term, number) = header.to_str().ok()?.split_once(' ')?;
+    let (term, number) = (term.parse().ok(), number.parse().ok());
+    Some(Origin { term, number })
+}
+
+impl Pending {
+    async fn find_leader(self) -> Response {
+        // The time counts from the first failure: an attempt may take long, and lose its leader at the end.
+        let mut first_failure = None;
+        while first_failure.is_none_or(|at: Instant| at.elapsed() < PATIENCE) {
+            if let Some(answer) = self.attempt().await {
+                return answer;
+            }
+            first_failure.get_or_insert_with(Instant::now);
+            sleep(PAUSE).await;
         }
-        let port = replica.ask_leader(Bytes::new()).await.ok()?;
-        if replica.status().term != status.term {
-            // The next leader may have answered.
+        Failure::no_leader("no majority of the replicas answers").into_response()
+    }
+
+    async fn attempt(&self) -> Option<Response> {
+        let (term, leader) = (*self.site.service.leadership.borrow())?;
+        if leader != self.site.id {
+            return self.answer_at(leader, term).await;
+        }
+        let (term, number) = (Some(term), None);
+        self.answer_here(Origin { term, number }).await
+    }
+
+    /// Returns `None` if this replica doesn't lead in the call's term. Nothing was done then.
+    async fn answer_here(&self, origin: Origin) -> Option<Response> {
+        let (site, term) = (&self.site, origin.term?);
+        if *site.service.leadership.borrow() != Some((term, site.id)) {
             return None;
         }
-        let port = std::str::from_utf8(&port).ok()?;
-        let members = replica.members();
-        let member = members.iter().find(|member| member.id == leader)?;
-        let (host, _) = member.address.rsplit_once(':')?;
-        let address = format!("{host}:{port}");
-        *lock(&self.known) = Some((leader, status.term, address.clone()));
-        Some(address)
+        // A new leader may not have applied all entries yet, such as one that takes a token away.
+        if site.caught_up_term.load(Ordering::SeqCst) < term {
+            site.service.barrier().await.ok()?;
+            site.caught_up_term.fetch_max(term, Ordering::SeqCst);
+        }
+        let mut request = self.request();
+        request.extensions_mut().insert(origin);
+        let answer = self.next.clone().run(request).await;
+        answer
+            .extensions()
+            .get::<NothingDone>()
+            .is_none()
+            .then_some(answer)
+    }
+
+    /// Returns `None` if the call has done nothing, and never will.
+    async fn answer_at(&self, leader: ReplicaId, term: u64) -> Option<Response> {
+        let awaited = self.site.service.state.receipts.expect();
+        let sent = tokio::select! {
+            biased;
+            sent = self.send(leader, term, awaited.call) => sent,
+            // A leader that hangs or is cut off closes no connection.
+            () = self.later_leader(term) => Err(Unanswered::Lost("another replica leads now".to_owned())),
+        };
+        match sent {
+            Ok(answer) => Some(answer),
+            Err(Unanswered::Refused) => None,
+            Err(Unanswered::Lost(reason)) => self.find_outcome(term, &awaited, &reason).await,
+        }
+    }
+
+    async fn find_outcome(
+        &self,
+        term: u64,
+        awaited: &Awaited<'_>,
+        reason: &str,
+    ) -> Option<Response> {
+        let settled = async {
+            self.later_leader(term).await;
+            while self.site.service.barrier().await.is_err() {
+                sleep(PAUSE).await;
+            }
+        };
+        let is_settled = timeout(PATIENCE, settled).await.is_ok();
+        match awaited.found() {
+            Found::Answer(answer) => Some(json(answer)),
+            Found::Nothing if is_settled => None,
+            Found::Nothing | Found::NoAnswer => Some(Failure::unknown(reason).into_response()),
+        }
+    }
+
+    async fn later_leader(&self, term: u64) {
+        let mut leadership = self.site.service.leadership.clone();
+        let is_later = leadership.wait_for(|it| it.is_some_and(|(later, _)| later > term));
+        if is_later.await.is_err() {
+            // This replica has stopped.
+            std::future::pending().await
+        }
     }
 
     async fn send(
         &self,
-        address: &str,
-        parts: &Parts,
-        body: Bytes,
+        leader: ReplicaId,
+        term: u64,
+        number: u128,
     ) -> Result<Response, Unanswered> {
-        let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-        let uri: Uri = format!("http://{address}{path}")
-            .parse()
-            .map_err(|_| Unanswered::Refused)?;
-        let mut request = Request::new(Body::from(body));
-        *request.method_mut() = parts.method.clone();
-        *request.uri_mut() = uri;
-        *request.headers_mut() = parts.headers.clone();
-        let headers = request.headers_mut();
-        headers.insert(PASSED, HeaderValue::from_static("1"));
-        // This replica has checked both headers. The leader may not know the name under which it is reached here.
-        headers.insert(HOST, HeaderValue::from_static("localhost"));
-        headers.remove(ORIGIN);
-        match self.client.request(request).await {
-            Ok(answer) if answer.status() == StatusCode::MISDIRECTED_REQUEST => {
-                Err(Unanswered::Refused)
-            }
-            Ok(answer) => Ok(answer.map(Body::new)),
-            Err(error) if error.is_connect() => Err(Unanswered::Refused),
-            Err(error) => Err(Unanswered::Lost(error.to_string())),
+        let request = passed(self.request(), term, number);
+        let (parts, body) = self.site.peers.send(leader, request).await?.into_parts();
+        // The leader may die in the middle of its answer.
+        let body = to_bytes(Body::new(body), usize::MAX).await;
+        let body = body.map_err(|error| Unanswered::Lost(error.to_string()))?;
+        match parts.status {
+            StatusCode::MISDIRECTED_REQUEST => Err(Unanswered::Refused),
+            StatusCode::BAD_GATEWAY => Err(Unanswered::Lost("the leader can't tell".to_owned())),
+            _ => Ok(Response::from_parts(parts, body.into())),
         }
+    }
+
+    fn request(&self) -> Request {
+        Request::from_parts(self.parts.clone(), self.body.clone().into())
     }
 }

@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 use std::net::TcpStream;
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -15,7 +14,6 @@ use tokio::time::timeout;
 use tower::ServiceExt;
 
 use crate::failure::Failure;
-use crate::http::pages;
 use crate::statements::client::Caller;
 use crate::statements::session_tests::{Database, code, pipeline};
 use crate::statements::streams::Streams;
@@ -26,7 +24,7 @@ fn an_endless_statement_ends_with_its_caller() {
     let address = database.runtime.block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
         let address = listener.local_addr().expect("it is bound");
-        let pages = pages(Arc::clone(&database.service), None);
+        let pages = database.pages.clone();
         tokio::spawn(axum::serve(listener, pages).into_future());
         address
     });
@@ -60,8 +58,12 @@ fn an_endless_statement_ends_with_its_caller() {
 #[test]
 fn a_statement_makes_few_steps_after_its_caller_has_left() {
     let database = Database::new();
-    let (connection, watched) = database.service.open().expect("it opens");
-    watched.work_for(Caller::new());
+    let client = database.client();
+    let (connection, watched) = (
+        client.connection.lock().expect("it is ours"),
+        &client.watched,
+    );
+    watched.work_for(Some(Caller::new()), Duration::from_secs(60));
     let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 50) SELECT count(*) FROM n";
     let result = watched.for_client(|| connection.query_row(sql, [], |_| Ok(())));
     let code = result.map_err(|error| Failure::from(error).code);
@@ -74,7 +76,7 @@ fn unfinished_bodies_share_a_bound_and_keep_no_small_call_out() {
     let post = |path, body| Request::post(path).body(body).expect("it is a request");
     let megabyte = Bytes::from(vec![b' '; 1 << 20]);
     database.runtime.block_on(async {
-        let pages = pages(Arc::clone(&database.service), None);
+        let pages = database.pages.clone();
         let mut calls = JoinSet::new();
         for _ in 0..5 {
             let parts = stream::repeat(megabyte.clone())
@@ -109,13 +111,13 @@ fn all_statements_of_a_call_share_the_bound_of_its_answer() {
 
 #[test]
 fn a_transaction_without_room_to_wait_expires() {
-    let (database, streams) = (Database::new(), Streams::new(1));
+    let (database, streams) = (Database::new(), Streams::new(2));
     let batons = [(); 2].map(|()| {
         let mut session = database.session();
         assert_eq!(code(&mut session, "BEGIN"), None);
         streams.put(session).expect("it has a transaction")
     });
-    let codes = batons.map(|baton| streams.take(&baton).err().map(|it| it.code));
+    let codes = batons.map(|baton| streams.take(&baton, 0).err().map(|it| it.code));
     assert_eq!(codes, [None, Some("STREAM_EXPIRED")]);
 }
 
@@ -134,7 +136,7 @@ fn a_stream_keeps_its_settings_between_calls() {
         let mut session = database.session();
         assert_eq!(code(&mut session, &format!("PRAGMA {name} = {own}")), None);
         let baton = streams.put(session).expect(name);
-        let mut session = streams.take(&baton).expect("it waits");
+        let mut session = streams.take(&baton, 0).expect("it waits");
         // A stream with the usual settings is not kept, so it can't expire.
         let reset = code(&mut session, &format!("PRAGMA {name} = {usual}"));
         assert_eq!((reset, streams.put(session)), (None, None), "{name}");

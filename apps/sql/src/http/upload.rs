@@ -3,6 +3,7 @@
 use std::iter::once;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rusqlite::config::DbConfig;
@@ -11,9 +12,10 @@ use rusqlite::{Connection, OptionalExtension};
 use tempfile::NamedTempFile;
 
 use crate::failure::Failure;
-use crate::files::directory::create_upload;
+use crate::files::database::Database;
+use crate::files::directory::create_unfinished;
 use crate::files::header::{self, Field};
-use crate::files::pages::{PAGE_BYTES, Page, PagesError, count, numbers};
+use crate::files::pages::{PAGE_BYTES, Page, count, numbers};
 use crate::files::view::View;
 use crate::service::Service;
 use crate::statements::client::{Caller, STEPS};
@@ -22,12 +24,22 @@ use crate::statements::sandbox::{self, is_refused_call};
 /// Time in which all replicas should have written a new database.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Replaces the database of all replicas by this file. The check of the file ends when the caller leaves.
+/// Replaces a database on all replicas by this file. The check of the file ends when the caller leaves.
 ///
 /// # Errors
 /// If the file is damaged or can't be used, and those of a commit.
-pub fn replace(service: &Service, file: NamedTempFile, caller: Caller) -> Result<(), Failure> {
-    let (file, count) = with_our_pages(file, &service.directory, caller.clone())?;
+pub fn replace(
+    service: &Service,
+    database: &Arc<Database>,
+    file: NamedTempFile,
+    caller: Caller,
+) -> Result<(), Failure> {
+    let directory = service.state.databases.directory();
+    let (file, count) = with_our_pages(file, directory, caller.clone())?;
+    if count > service.record(database)?.settings.count_max() {
+        let text = "the file is larger than this database may be";
+        return Err(Failure::new("SQLITE_FULL", text));
+    }
     if caller.strong_count() == 0 {
         // SQLite may call a file intact whose check was interrupted.
         return Err(Failure::new("SQLITE_INTERRUPT", "the client has left"));
@@ -41,19 +53,21 @@ pub fn replace(service: &Service, file: NamedTempFile, caller: Caller) -> Result
         checksum = checksum.wrapping_add(page?.hash());
     }
 
-    let _turn = service.wait_for_turn()?;
+    let open = database.open()?;
+    let _turn = service.wait_for_turn(&open)?;
     service.catch_up()?;
-    let (base, cookie) = base_and_cookie(&service.directory)?;
+    let (base, cookie) = base_and_cookie(View::open(Arc::clone(&open))?)?;
     // The file may have the same cookie by chance. Open connections would then use their old schema on its pages.
     Field::SchemaCookie.set(&mut first, cookie.wrapping_add(1));
     let first = Page::new(1, first);
     let checksum = checksum.wrapping_add(first.hash());
-    match service.replace(base, checksum, once(Ok(first)).chain(others())) {
+    let pages = once(Ok(first)).chain(others());
+    match service.replace(database, (base, checksum), pages, None, Vec::new()) {
         Err(failure) if failure.code == "OUTCOME_UNKNOWN" => {
             // The replicas may still be writing. The checksum says whether they did.
             let begun = Instant::now();
             while service.catch_up().is_err() && begun.elapsed() < PATIENCE {}
-            match View::open(&service.directory)?.stamp.checksum == checksum {
+            match service.record(database)?.stamp.checksum == checksum {
                 true => Ok(()),
                 false => Err(failure),
             }
@@ -63,8 +77,7 @@ pub fn replace(service: &Service, file: NamedTempFile, caller: Caller) -> Result
 }
 
 /// Returns the index of the database's last change, and its schema cookie.
-fn base_and_cookie(directory: &Path) -> Result<(u64, u32), PagesError> {
-    let view = View::open(directory)?;
+fn base_and_cookie(view: View) -> Result<(u64, u32), Failure> {
     let cookie = Field::SchemaCookie.get(&view.page(1)?.content);
     Ok((view.stamp.index, cookie))
 }
@@ -82,7 +95,7 @@ fn with_our_pages(
         return Ok((file, count(&connection)?));
     }
     // `VACUUM INTO` keeps all row ids. A plain `VACUUM` doesn't.
-    let copy = create_upload(directory)?;
+    let copy = create_unfinished(directory)?;
     connection.execute_batch(&format!("PRAGMA page_size = {PAGE_BYTES}"))?;
     connection.execute("VACUUM INTO ?", [copy.path().to_string_lossy()])?;
     let count = count(&sandbox::open(copy.path())?)?;
@@ -140,7 +153,7 @@ fn has_unicode_schema(file: &Connection) -> rusqlite::Result<bool> {
 
 fn unusable(reason: &str) -> Failure {
     let text = format!("the file can't become the database: {reason}");
-    Failure::new("REQUEST_INVALID", text)
+    Failure::invalid(text)
 }
 
 fn read(file: &NamedTempFile, number: u32) -> Result<Page, Failure> {

@@ -13,6 +13,7 @@ use crate::http::file::{plain, receive};
 use crate::http::upload::replace;
 use crate::state::tests::dump;
 use crate::statements::client::Caller;
+use crate::statements::hrana::Statements;
 use crate::statements::session_tests::{Database, ask, code};
 
 /// A plain file, which is open.
@@ -113,7 +114,8 @@ fn an_open_connection_sees_the_schema_of_a_new_file() {
     let database = Database::new();
     // Both files have the same schema cookie, and `t` is at another page.
     database.upload(Plain::with("CREATE TABLE t (x); CREATE TABLE u (x)").bytes());
-    let (client, _) = database.service.open().expect("it opens");
+    let client = database.client();
+    let client = client.connection.lock().expect("it is ours");
     let mut prepared = client
         .prepare("SELECT count(*) FROM t")
         .expect("it is right");
@@ -178,7 +180,12 @@ fn the_endless_check_of_a_file_ends_with_its_caller() {
         "CREATE VIEW v AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i AS rowid, '' AS x FROM n;
          CREATE VIRTUAL TABLE f USING fts4(x, content=v)",
     );
-    let refused = replace(&database.service, endless.file, Caller::new());
+    let refused = replace(
+        &database.service,
+        &database.default(),
+        endless.file,
+        Caller::new(),
+    );
     assert!(refused.is_err());
 }
 
@@ -286,7 +293,10 @@ fn a_backup_of_more_than_a_gibibyte_has_each_page_in_its_place() {
 #[tokio::test]
 async fn an_upload_ends_before_it_fills_the_disk() {
     let file = NamedTempFile::new().expect("a file");
-    let refused = receive(vec![0; 101].into(), &file, 100).await;
+    let refused = receive(vec![0; 101].into(), &file, || Ok(100)).await;
     assert_eq!(refused.map_err(|it| it.code), Err("SQLITE_FULL"));
-    assert_eq!(receive(vec![0; 100].into(), &file, 100).await, Ok(()));
+    assert_eq!(
+        receive(vec![0; 100].into(), &file, || Ok(100)).await,
+        Ok(())
+    );
 }

@@ -1,256 +1,346 @@
-//! The replicated database. It is durable by itself: its first page says up to which entry it has changed.
+//! The state machine. It is durable by itself: its catalog says where a restart begins.
 
-use std::fs;
+use std::collections::BTreeSet;
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, OnceLock};
 
-use little_raft::state_machine::{LibraryState, Question};
-use little_raft::{Bytes, Entry, Position, StateMachine};
-use serde::{Deserialize, Serialize};
+use little_raft::state_machine::{LibraryState, Stager};
+use little_raft::{Entry, Position, ReplicaId, StateMachine};
 
-use crate::files::database::Database;
-use crate::files::directory::{self, POSITION, database, write_whole};
-use crate::files::frames::Frames;
-use crate::files::pages::{Page, PagesError, Stamp};
-use crate::files::turns::Turns;
-use crate::files::view::{FullSnapshot, Header, View};
+use crate::files::databases::Databases;
+use crate::files::directory;
+use crate::files::pages::{self, Page, PagesError, Stamp, numbers};
+use crate::files::turns::lock;
+use crate::state::catalog::{Catalog, NewSettings, Record, is_name};
+use crate::state::command::{Action, Command, NewPages, Outcome};
+use crate::state::flusher::{Flushed, Flusher};
+use crate::state::former;
+use crate::state::receipts::Receipts;
+use crate::state::snapshot::{Head, Inventory, Receiver, Snapshot};
 use crate::state::staged::{Progress, Staged};
 
-/// A command of the log.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Command {
-    /// Pages of a change that is too large for one entry, and how many there were before.
-    Stage(Progress, Vec<Page>),
-    /// Replaces pages.
-    Change {
-        /// The index of the change before. If another one came between, this one is refused.
-        base: u64,
-        /// The checksum of all pages after it.
-        checksum: u64,
-        /// Those that came before.
-        staged: Progress,
-        /// The others.
-        pages: Vec<Page>,
-    },
-}
+/// The state is flushed after so many entries, or bytes of them.
+const FLUSH_EVERY: (u64, usize) = (5_000, 64 << 20);
+/// Staged pages are forgotten if their change doesn't go on for so many nanoseconds: ten minutes.
+const STAGED_FOR: u64 = 600_000_000_000;
 
-impl Command {
-    /// Returns the bytes for the log.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("every command can be written")
-    }
-}
-
-/// The response to a command. It is the same on all replicas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
-    /// Another change came first. Nothing has changed.
-    Conflict,
-    /// The command was carried out.
-    Made,
-    /// The command can't be carried out. Nothing has changed.
-    Invalid,
-}
-
-/// After so many entries the database is flushed. Until then, the log has what a power cut would take.
-const FLUSH_EVERY: u64 = 1_000;
-
-/// The place in the log where a restart begins. The database may be ahead of it.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Flushed {
-    position: (u64, u64),
-    library: Vec<u8>,
-    stamp: Stamp,
-    staged: Progress,
+/// The parts of the state machine that its replica's clients look at.
+pub struct Shared {
+    /// The replicated state.
+    pub catalog: Mutex<Catalog>,
+    /// The files.
+    pub databases: Arc<Databases>,
+    /// The calls that were passed to a leader.
+    pub receipts: Receipts,
+    /// Asks another replica what it has. Until this is set, snapshots have all databases.
+    pub ask_inventory: OnceLock<Box<dyn Fn(ReplicaId) -> Inventory + Send + Sync>>,
 }
 
 /// The state machine.
 pub struct Machine {
-    database: Database,
-    directory: PathBuf,
-    frames: Arc<Frames>,
-    /// The last change that was applied. After a restart, the database may have later ones.
-    stamp: Stamp,
+    /// The parts that clients look at.
+    pub shared: Arc<Shared>,
     staged: Staged,
-    flushed: Flushed,
+    flusher: Flusher,
+    applied: u64,
+    /// The index at which the last flush began, and the bytes of the commands since.
+    unflushed: (u64, usize),
+    /// Files or a received snapshot are removed after the next flush.
     is_flush_due: bool,
-    /// At which port this replica answers its clients.
-    port: u16,
 }
 
 impl Machine {
-    /// Opens the database in this directory.
+    /// Opens the state in this directory. It reads no database.
     ///
     /// # Errors
-    /// If it can't be read, is damaged, or is none of ours.
-    pub fn open(directory: &Path, port: u16) -> Result<Self, PagesError> {
+    /// If the catalog can't be read, is damaged, or is missing beside databases.
+    pub fn open(directory: &Path) -> Result<Self, PagesError> {
+        pages::check_build()?;
         directory::prepare(directory)?;
-        let (path, position) = (database(directory), directory.join(POSITION));
-        let is_new = !position.exists();
-        let database = Database::open(&path, is_new)?;
-        let flushed: Flushed = match is_new {
-            true => Flushed {
-                stamp: database.stamp,
-                ..Flushed::default()
-            },
-            false => postcard::from_bytes(&fs::read(position)?).map_err(io::Error::other)?,
+        former::take_over(directory)?;
+        let databases = Arc::new(Databases::find(directory)?);
+        let flushed = match Flushed::read(directory)? {
+            Some(flushed) => flushed,
+            None if databases.all().is_empty() => {
+                Flushed::default().write(directory)?;
+                Flushed::default()
+            }
+            None => return Err(PagesError::damaged("the file `catalog` is missing")),
         };
-        let mut machine = Self {
-            frames: Arc::new(Frames::open(&path)?),
-            stamp: flushed.stamp,
+        for record in flushed.catalog.databases.values() {
+            // The file is believed until it is opened.
+            if let Some(found) = databases.get(record.id) {
+                let index = record.stamp.index;
+                found.stored().index.store(index, Ordering::SeqCst);
+            }
+        }
+        expect_all(&databases, &flushed.catalog);
+        Ok(Self {
             staged: Staged::open(directory, flushed.staged)?,
-            flushed,
+            flusher: Flusher::start(Arc::clone(&databases), &flushed)?,
+            applied: flushed.position.0,
+            unflushed: (flushed.position.0, 0),
             is_flush_due: false,
-            database,
-            directory: directory.to_owned(),
-            port,
-        };
-        if is_new {
-            machine.flush(Position::default(), &LibraryState::default())?;
-        }
-        // The last writes of a killed process may be in the system's memory only.
-        machine.frames.flush()?;
-        Ok(machine)
+            shared: Arc::new(Shared {
+                catalog: Mutex::new(flushed.catalog),
+                databases,
+                receipts: Receipts::default(),
+                ask_inventory: OnceLock::new(),
+            }),
+        })
     }
 
-    /// Returns what shows the changes of a transaction.
-    pub fn frames(&self) -> Arc<Frames> {
-        Arc::clone(&self.frames)
+    fn carry_out(&mut self, entry: Entry<'_>, action: Action) -> Result<Outcome, PagesError> {
+        let index = entry.position.index;
+        Ok(match action {
+            Action::Stage(progress, pages) => self.stage(entry.time, progress, &pages)?,
+            Action::Change(change) => self.change(index, &change)?,
+            Action::Create(name, settings) => self.add(name, Record::empty(index), settings, None),
+            Action::Fork(source, name, settings) => self.fork(index, source, name, settings),
+            Action::Configure(name, settings) => self.configure(name, settings),
+            Action::Delete(name) => self.delete(name),
+            Action::Listen(replica, port) => {
+                lock(&self.shared.catalog).ports.insert(replica, port);
+                Outcome::Made
+            }
+        })
     }
 
-    /// Returns those who want to write here.
-    pub fn turns(&self) -> Arc<Turns> {
-        Arc::clone(&self.database.turns)
-    }
-
-    fn carry_out(&mut self, index: u64, command: Command) -> Result<Outcome, PagesError> {
-        let (base, checksum, staged, pages) = match command {
-            Command::Stage(progress, pages) => return self.stage(progress, &pages),
-            Command::Change {
-                base,
-                checksum,
-                staged,
-                pages,
-            } => (base, checksum, staged, pages),
-        };
-        let is_small = staged == Progress::default();
-        if base != self.stamp.index || !is_small && staged != self.staged.progress {
-            return Ok(Outcome::Conflict);
-        }
-        if is_small {
-            // A large change that is on its way builds on what was before this one, and will be refused.
-            self.staged.clear();
-        }
-        let stamp = Stamp { index, checksum };
-        let outcome = self.change(stamp, &pages)?;
-        if outcome == Outcome::Made {
-            self.stamp = stamp;
-        }
-        self.staged.clear();
-        Ok(outcome)
-    }
-
-    fn stage(&mut self, progress: Progress, pages: &[Page]) -> Result<Outcome, PagesError> {
+    fn stage(&mut self, time: u64, progress: Progress, pages: &[Page]) -> io::Result<Outcome> {
         let is_wrong = |page: &Page| page.check().is_err();
         if progress.change == 0 || pages.is_empty() || pages.iter().any(is_wrong) {
-            return Ok(Outcome::Invalid);
+            return Ok(Outcome::Invalid("its staged pages are wrong"));
         }
         self.staged.add(progress, pages)?;
+        lock(&self.shared.catalog).staged_at = time;
         Ok(Outcome::Made)
     }
 
-    /// Replaces the staged pages and these.
-    fn change(&mut self, stamp: Stamp, pages: &[Page]) -> Result<Outcome, PagesError> {
-        // After a restart, the database is ahead of the log, and can't judge an older change again. So a file notes each refusal.
-        let refusal = format!("refused-{}", stamp.index);
-        if stamp.index <= self.database.stamp.index {
-            return Ok(match self.directory.join(refusal).try_exists()? {
-                true => Outcome::Invalid,
-                false => Outcome::Made,
-            });
-        }
-        let all = || self.staged.pages().chain(pages.iter().cloned().map(Ok));
-        match self.database.change(all, stamp) {
-            Err(PagesError::Invalid(reason)) => {
-                eprintln!("the change at index {} is refused: {reason}", stamp.index);
-                write_whole(&self.directory, &refusal, reason.as_bytes())?;
-                Ok(Outcome::Invalid)
-            }
-            changed => changed.map(|()| Outcome::Made),
-        }
+    fn forget_staged(&mut self) {
+        self.is_flush_due |= self.staged.progress != Progress::default();
+        self.staged.clear();
     }
 
-    fn replace_all(&mut self, snapshot: &mut dyn Read) -> Result<(), PagesError> {
-        let header = Header::read(snapshot)?;
-        self.database
-            .restore(snapshot, header.count, header.stamp)?;
-        self.staged.restore(header.staged, snapshot)?;
-        self.stamp = header.stamp;
-        self.is_flush_due = true;
-        Ok(())
+    fn change(&mut self, index: u64, change: &NewPages) -> Result<Outcome, PagesError> {
+        if change.staged == Progress::default() {
+            return self.replace(index, change, None);
+        }
+        if change.staged != self.staged.progress {
+            return Ok(Outcome::Conflict);
+        }
+        let outcome = self.replace(index, change, Some(&self.staged));
+        self.forget_staged();
+        outcome
     }
 
-    /// Flushes everything, and notes that a restart begins here.
-    fn flush(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        self.frames.flush()?;
-        self.staged.flush()?;
-        self.flushed = Flushed {
-            position: (upto.index, upto.term),
-            library: library.0.to_vec(),
-            stamp: self.stamp,
-            staged: self.staged.progress,
+    /// Replaces the staged pages, and those of the change itself.
+    fn replace(
+        &self,
+        index: u64,
+        change: &NewPages,
+        staged: Option<&Staged>,
+    ) -> Result<Outcome, PagesError> {
+        let Some(mut record) = lock(&self.shared.catalog).get(&change.name, change.id) else {
+            return Ok(Outcome::Missing(change.name.clone()));
         };
-        let bytes = postcard::to_stdvec(&self.flushed).map_err(io::Error::other)?;
-        write_whole(&self.directory, POSITION, &bytes)?;
-        self.staged.remove_earlier()
+        if change.base != record.stamp.index {
+            return Ok(Outcome::Conflict);
+        }
+        let own = || change.pages.iter().cloned().map(Ok);
+        let pages = || staged.into_iter().flat_map(Staged::pages).chain(own());
+        record.count = match count_after(record.count, pages())? {
+            Ok(count) => count,
+            Err(reason) => return Ok(Outcome::Invalid(reason)),
+        };
+        let checksum = change.checksum;
+        record.stamp = Stamp { index, checksum };
+        let database = self.shared.databases.get_or_add(record.id, &change.name);
+        database.change(pages, record.stamp)?;
+        let name = change.name.clone();
+        lock(&self.shared.catalog).databases.insert(name, record);
+        Ok(Outcome::Made)
+    }
+
+    fn fork(&self, id: u64, source: String, name: String, settings: NewSettings) -> Outcome {
+        let Some(mut record) = lock(&self.shared.catalog).databases.get(&source).copied() else {
+            return Outcome::Missing(source);
+        };
+        let source = (record.id, source.as_str());
+        (record.id, record.settings.token) = (id, None);
+        self.add(name, record, settings, Some(source))
+    }
+
+    /// Adds a database. `source` has the id and the name of the one whose pages it gets.
+    fn add(
+        &self,
+        name: String,
+        mut record: Record,
+        settings: NewSettings,
+        source: Option<(u64, &str)>,
+    ) -> Outcome {
+        if !is_name(&name) {
+            return Outcome::Invalid("the name is invalid");
+        }
+        if lock(&self.shared.catalog).databases.contains_key(&name) {
+            return Outcome::Exists(name);
+        }
+        let databases = &self.shared.databases;
+        let database = databases.get_or_add(record.id, &name);
+        if let Some((id, name)) = source {
+            databases.get_or_add(id, name).fork(&database);
+        }
+        record.settings = record.settings.with(settings);
+        lock(&self.shared.catalog).databases.insert(name, record);
+        Outcome::Made
+    }
+
+    fn configure(&self, name: String, settings: NewSettings) -> Outcome {
+        let mut catalog = lock(&self.shared.catalog);
+        let Some(record) = catalog.databases.get_mut(&name) else {
+            return Outcome::Missing(name);
+        };
+        record.settings = record.settings.with(settings);
+        Outcome::Made
+    }
+
+    fn delete(&mut self, name: String) -> Outcome {
+        if lock(&self.shared.catalog).databases.remove(&name).is_none() {
+            return Outcome::Missing(name);
+        }
+        self.is_flush_due = true;
+        Outcome::Made
+    }
+
+    fn snapshot_with(&self, inventory: Box<dyn Fn() -> Inventory + Send>) -> Snapshot {
+        let catalog = lock(&self.shared.catalog).clone();
+        let find = |(name, it): (&String, &Record)| self.shared.databases.get_or_add(it.id, name);
+        let staged = self.staged.progress;
+        Snapshot {
+            databases: catalog.databases.iter().map(find).collect(),
+            head: Head { catalog, staged },
+            staged: self.staged.clone(),
+            inventory,
+        }
+    }
+}
+
+/// Checks the pages of a change, as far as that needs no file. Returns the number of all pages after it, or what is wrong.
+fn count_after(
+    before: u32,
+    pages: impl Iterator<Item = Result<Page, PagesError>>,
+) -> Result<Result<u32, &'static str>, PagesError> {
+    let (mut count, mut new) = (before, BTreeSet::new());
+    for page in pages {
+        let page = page?;
+        if let Err(reason) = page.check() {
+            return Ok(Err(reason));
+        }
+        if !new.insert(page.number) {
+            return Ok(Err("a page comes twice"));
+        }
+        count = page.count().unwrap_or(count);
+    }
+    if new.last().is_some_and(|number| *number > count) {
+        return Ok(Err("a page is behind the end"));
+    }
+    let is_whole = numbers(before.saturating_add(1)..=count).all(|number| new.contains(&number));
+    Ok(is_whole.then_some(count).ok_or("a new page is missing"))
+}
+
+fn expect_all(databases: &Databases, catalog: &Catalog) {
+    for (name, record) in &catalog.databases {
+        databases.get_or_add(record.id, name).expect(record.stamp);
     }
 }
 
 impl StateMachine for Machine {
     type Response = Outcome;
-    type Snapshot = FullSnapshot;
+    type Snapshot = Snapshot;
 
     fn apply(&mut self, entry: Entry<'_>) -> Outcome {
-        let Ok(command) = postcard::from_bytes(entry.command) else {
-            return Outcome::Invalid;
+        self.applied = entry.position.index;
+        self.unflushed.1 += entry.command.len();
+        let Some(Command { action, receipts }) = Command::from_bytes(entry.command) else {
+            return Outcome::Invalid("it can't be read");
         };
-        match self.carry_out(entry.position.index, command) {
-            Ok(outcome) => outcome,
-            // The fault is in this replica's files or disk. The others go on.
-            Err(error) => panic!("this replica can't change its database: {error}"),
+        if entry
+            .time
+            .saturating_sub(lock(&self.shared.catalog).staged_at)
+            > STAGED_FOR
+        {
+            self.forget_staged();
         }
+        // The fault is in this replica's disk. The others go on.
+        let failed = |error| panic!("this replica can't change a database: {error}");
+        let outcome = self.carry_out(entry, action).unwrap_or_else(failed);
+        if outcome == Outcome::Made {
+            self.shared.receipts.note(receipts);
+        }
+        outcome
     }
 
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        if self.is_flush_due || upto.index >= self.flushed.position.0 + FLUSH_EVERY {
-            self.flush(upto, library)?;
-            self.is_flush_due = false;
+        self.applied = upto.index;
+        let (since, bytes) = self.unflushed;
+        let is_much = upto.index >= since + FLUSH_EVERY.0 || bytes >= FLUSH_EVERY.1;
+        if is_much || self.is_flush_due {
+            let state = Flushed {
+                position: (upto.index, upto.term),
+                library: library.0.to_vec(),
+                catalog: lock(&self.shared.catalog).clone(),
+                staged: self.staged.progress,
+            };
+            self.flusher.flush(state, self.staged.earlier_files()?);
+            (self.unflushed, self.is_flush_due) = ((upto.index, 0), false);
         }
-        Ok(())
+        self.flusher.check()
     }
 
     fn durable(&self) -> Option<(Position, LibraryState)> {
-        let (index, term) = self.flushed.position;
-        let library = LibraryState(self.flushed.library.clone().into());
-        Some((Position::new(index, term), library))
+        Some(self.flusher.durable())
     }
 
-    fn snapshot(&self) -> io::Result<FullSnapshot> {
-        let view = View::open(&self.directory).map_err(io::Error::other)?;
-        let staged = self.staged.clone();
-        Ok(FullSnapshot { view, staged })
+    fn snapshot(&self) -> io::Result<Snapshot> {
+        Ok(self.snapshot_with(Box::new(Inventory::new)))
     }
 
-    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        self.replace_all(snapshot).map_err(io::Error::other)
+    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Snapshot> {
+        let shared = Arc::clone(&self.shared);
+        let ask = move || shared.ask_inventory.get().map(|ask| ask(recipient));
+        Ok(self.snapshot_with(Box::new(move || ask().unwrap_or_default())))
     }
 
-    fn answer(&self, _: &Question) -> Bytes {
-        self.port.to_string().into()
-    }
-
+    /// The files are compared with the catalog, so this covers them, too. With one database, it is the digest of the former program.
     fn digest(&self) -> Option<u64> {
-        Some(self.stamp.checksum)
+        let catalog = lock(&self.shared.catalog);
+        let part = |it: &Record| it.stamp.checksum.wrapping_mul(2 * it.id + 1);
+        let digest = catalog
+            .databases
+            .values()
+            .map(part)
+            .fold(0, u64::wrapping_add);
+        // A catalog that was made from the former program's file may be ahead of the log.
+        let is_ahead = catalog
+            .databases
+            .values()
+            .any(|it| it.stamp.index > self.applied);
+        (!is_ahead).then_some(digest)
+    }
+
+    fn stager(&self) -> Option<Arc<dyn Stager>> {
+        Some(Arc::new(Receiver(Arc::clone(&self.shared.databases))))
+    }
+
+    /// The files have arrived before. A database whose file is gone by now is found damaged, and is fetched again.
+    fn restore(&mut self, head: &mut dyn Read) -> io::Result<()> {
+        let head = Head::read(head)?;
+        self.staged = Staged::open(self.shared.databases.directory(), head.staged)?;
+        expect_all(&self.shared.databases, &head.catalog);
+        *lock(&self.shared.catalog) = head.catalog;
+        self.shared.receipts.note_gap();
+        self.is_flush_due = true;
+        Ok(())
     }
 }

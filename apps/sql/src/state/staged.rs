@@ -1,6 +1,6 @@
 //! The first pages of a change that is too large for one entry of the log. They wait in a file until the change ends.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::files::directory::{STAGED, create};
+use crate::files::directory::{STAGED, create, files_that_begin};
 use crate::files::pages::{PAGE_BYTES, Page, PagesError};
 
 /// A page in the file, behind its number and its hash.
@@ -45,7 +45,6 @@ impl Staged {
         };
         if progress.change != 0 {
             let file = File::options().read(true).write(true).open(staged.path())?;
-            file.set_len(u64::from(progress.pages) * RECORD_BYTES as u64)?;
             staged.file = Some(Arc::new(file));
         }
         Ok(staged)
@@ -63,6 +62,7 @@ impl Staged {
     pub fn add(&mut self, progress: Progress, pages: &[Page]) -> io::Result<()> {
         if progress.pages == 0 {
             self.progress = progress;
+            // The file is not emptied: a snapshot may have brought it, and it has the same pages then.
             self.file = Some(Arc::new(create(&self.path())?));
         }
         // After a change that has begun anew, late parts can come.
@@ -74,7 +74,7 @@ impl Staged {
         Ok(())
     }
 
-    /// Forgets the pages. The file stays until [`remove_earlier`](Self::remove_earlier): after a restart it may be needed again.
+    /// Forgets the pages. The file stays until the next flush: after a restart it may be needed again.
     pub fn clear(&mut self) {
         self.progress = Progress::default();
         self.file = None;
@@ -91,30 +91,17 @@ impl Staged {
         })
     }
 
-    /// Flushes the pages to the disk.
+    /// Returns the files of earlier changes.
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn flush(&self) -> io::Result<()> {
-        self.file.as_deref().map_or(Ok(()), File::sync_data)
+    pub fn earlier_files(&self) -> io::Result<Vec<PathBuf>> {
+        let mut paths = files_that_begin(&self.directory, STAGED)?;
+        paths.retain(|path| *path != self.path());
+        Ok(paths)
     }
 
-    /// Removes the files of earlier changes.
-    ///
-    /// # Errors
-    /// Those of the disk.
-    pub fn remove_earlier(&self) -> io::Result<()> {
-        for file in fs::read_dir(&self.directory)? {
-            let path = file?.path();
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if name.starts_with(STAGED) && (self.file.is_none() || path != self.path()) {
-                fs::remove_file(&path)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes all pages, for [`restore`](Self::restore).
+    /// Writes all pages, for [`receive`](Self::receive).
     ///
     /// # Errors
     /// Those of both sides.
@@ -125,12 +112,12 @@ impl Staged {
         Ok(())
     }
 
-    /// Replaces all pages by those that another replica had staged.
+    /// Stores the pages that another replica had staged. [`open`](Self::open) finds them.
     ///
     /// # Errors
     /// Those of both sides.
-    pub fn restore(&mut self, progress: Progress, from: &mut dyn Read) -> io::Result<()> {
-        self.clear();
+    pub fn receive(directory: &Path, progress: Progress, from: &mut dyn Read) -> io::Result<()> {
+        let mut staged = Self::open(directory, Progress::default())?;
         let mut next = Progress {
             pages: 0,
             ..progress
@@ -138,7 +125,7 @@ impl Staged {
         let mut bytes = [0; RECORD_BYTES];
         while next != progress {
             from.read_exact(&mut bytes)?;
-            self.add(next, &[page(&bytes).map_err(io::Error::other)?])?;
+            staged.add(next, &[page(&bytes).map_err(io::Error::other)?])?;
             next.pages += 1;
         }
         Ok(())
@@ -150,7 +137,7 @@ fn record(page: &Page) -> Vec<u8> {
     [&number[..], &hash, &page.content].concat()
 }
 
-/// Without the hash, damage to this file would look like an invalid change, and only this replica would refuse it.
+/// Without the hash, damage to this file could change the outcome of a command on this replica alone.
 fn page(record: &[u8]) -> Result<Page, PagesError> {
     let (number, rest) = record.split_at(4);
     let (hash, content) = rest.split_at(8);
@@ -158,6 +145,6 @@ fn page(record: &[u8]) -> Result<Page, PagesError> {
     let page = Page::new(number, content.to_vec());
     match page.hash().to_le_bytes() == hash {
         true => Ok(page),
-        false => Err(PagesError::Damaged),
+        false => Err(PagesError::damaged("the staged pages are damaged")),
     }
 }

@@ -1,103 +1,159 @@
 //! All replicas have the changes that a client makes at one of them.
 
-use std::fs::{self, Permissions};
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use little_raft::state_machine::LibraryState;
-use little_raft::{Bytes, Entry, Position, Snapshot, StateMachine};
+use little_raft::{Bytes, Entry, Position, StateMachine};
 use rusqlite::Connection;
 use rusqlite::types::Value;
 use tempfile::TempDir;
 
-use crate::files::directory::database;
+use crate::files::database::Database;
 use crate::files::frames::Frames;
+use crate::files::open::{Change, OpenFile};
 use crate::files::pages::{PAGE_BYTES, Page, PagesError, checksum_with};
-use crate::state::machine::{Command, Machine, Outcome};
+use crate::files::turns::lock;
+use crate::state::catalog::DEFAULT;
+use crate::state::command::{Action, Command, NewPages, Outcome};
+use crate::state::machine::Machine;
 use crate::state::staged::Progress;
-use crate::statements::change::{Change, begin, take};
-use crate::statements::client;
+use crate::statements::change::{begin, take};
+use crate::statements::client::Client;
 
-/// A replica's machine, with its directory.
-struct Replica {
-    machine: Machine,
-    dir: TempDir,
-    index: u64,
+/// A replica's machine, with its directory. Methods without a name are for the default database.
+pub struct Replica {
+    pub machine: Machine,
+    pub dir: TempDir,
+    pub index: u64,
 }
 
 impl Replica {
-    fn new() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let machine = Machine::open(dir.path(), 0).expect("a database");
+    pub fn new() -> Self {
+        Self::open(tempfile::tempdir().expect("a directory"))
+    }
+
+    pub fn open(dir: TempDir) -> Self {
+        let machine = Machine::open(dir.path()).expect("it opens");
+        let index = machine.durable().expect("it is durable").0.index;
         Self {
             machine,
             dir,
-            index: 0,
+            index,
         }
     }
 
-    fn apply(&mut self, command: &Command) -> bool {
-        self.apply_bytes(command.to_bytes())
+    pub fn apply(&mut self, action: &Action) -> bool {
+        self.apply_bytes(Command::from(action.clone()).to_bytes())
     }
 
-    fn apply_bytes(&mut self, command: Vec<u8>) -> bool {
+    pub fn apply_bytes(&mut self, command: Vec<u8>) -> bool {
         self.index += 1;
-        let position = Position::new(self.index, 1);
-        let bytes = Bytes::from(command);
+        let (position, bytes) = (Position::new(self.index, 1), Bytes::from(command));
         let is_made = self.machine.apply(Entry::new(position, 0, &bytes)) == Outcome::Made;
         let committed = self.machine.commit(position, &LibraryState::default());
         committed.expect("it is written");
         is_made
     }
 
-    fn client(&self) -> Connection {
-        let opened = client::open(&database(self.dir.path()));
-        opened.expect("it opens").0
+    pub fn database(&self, name: &str) -> Arc<Database> {
+        let id = lock(&self.machine.shared.catalog).databases[name].id;
+        self.machine.shared.databases.get(id).expect("it is known")
     }
 
-    /// Carries out statements in a transaction here, and returns what it has changed.
-    fn write(&self, statements: &str) -> Change {
-        let change = self.take(statements, &self.machine.frames());
+    pub fn file(&self, name: &str) -> Arc<OpenFile> {
+        self.database(name).open_verified().expect("it is whole")
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.database(name).stored().path.clone()
+    }
+
+    pub fn client_of(&self, name: &str) -> Connection {
+        let client = Client::open(&self.file(name).stored.path, 0).expect("it opens");
+        let connection = Arc::into_inner(client.connection).expect("it is ours");
+        connection.into_inner().expect("nobody panics")
+    }
+
+    fn client(&self) -> Connection {
+        self.client_of(DEFAULT)
+    }
+
+    /// Carries out statements in a transaction here, and returns the command for what it has changed.
+    pub fn write_to(&self, name: &str, statements: &str) -> Action {
+        let change = self.take(name, statements, &self.file(name).frames);
+        let change = change.expect(statements).expect("something has changed");
+        let (name, id) = (name.to_owned(), self.database(name).id);
+        Action::Change(NewPages {
+            name,
+            id,
+            ..new_pages(change)
+        })
+    }
+
+    pub fn write(&self, statements: &str) -> Change {
+        let change = self.take(DEFAULT, statements, &self.file(DEFAULT).frames);
         change.expect(statements).expect("something has changed")
     }
 
-    fn take(&self, statements: &str, frames: &Frames) -> Result<Option<Change>, PagesError> {
-        let client = self.client();
-        let pages = begin(&client).expect("nobody else writes");
-        client.execute_batch(statements).expect(statements);
-        take(&client, frames, pages)
+    pub fn take(
+        &self,
+        name: &str,
+        sql: &str,
+        frames: &Frames,
+    ) -> Result<Option<Change>, PagesError> {
+        let client = self.client_of(name);
+        let pages = begin(&client, u32::MAX - 1).expect("nobody else writes");
+        client.execute_batch(sql).expect(sql);
+        let (base, pages) = take(&client, frames, pages)?;
+        self.file(name).compare(base, pages)
     }
 
-    /// Stops the replica, has something done with its directory, and starts it again at the beginning of its log.
-    fn restart(self, meanwhile: impl FnOnce(&Path)) -> Self {
+    /// Stops the replica, has something done with its directory, and starts it again at its last flush.
+    pub fn restart(self, meanwhile: impl FnOnce(&Path)) -> Self {
         let Self { machine, dir, .. } = self;
         drop(machine);
         meanwhile(dir.path());
-        let machine = Machine::open(dir.path(), 0).expect("it opens again");
-        Self {
-            machine,
-            dir,
-            index: 0,
-        }
+        Self::open(dir)
+    }
+
+    pub fn dump_of(&self, name: &str) -> Vec<String> {
+        let client = self.client_of(name);
+        let check = client.query_row("PRAGMA integrity_check", [], |row| row.get(0));
+        assert_eq!(check, Ok("ok".to_owned()));
+        dump(&client)
     }
 
     fn dump(&self) -> Vec<String> {
-        let state = dump(&self.client());
-        let client = self.client();
-        let check = client.query_row("PRAGMA integrity_check", [], |row| row.get(0));
-        assert_eq!(check, Ok("ok".to_owned()));
-        state
+        self.dump_of(DEFAULT)
     }
 }
 
-fn small(change: Change) -> Command {
-    Command::Change {
+pub fn new_pages(change: Change) -> NewPages {
+    NewPages {
+        name: DEFAULT.to_owned(),
+        id: 0,
         base: change.base,
         checksum: change.checksum,
         staged: Progress::default(),
         pages: change.pages,
     }
+}
+
+pub fn small(change: Change) -> Action {
+    Action::Change(new_pages(change))
+}
+
+/// Returns the two commands of a change whose pages are all staged.
+pub fn staged(change: Change) -> [Action; 2] {
+    let mut last = new_pages(change);
+    let pages = std::mem::take(&mut last.pages);
+    let progress = |pages| Progress { change: 1, pages };
+    last.staged = progress(pages.len() as u32);
+    [Action::Stage(progress(0), pages), Action::Change(last)]
 }
 
 /// Returns all rows of all tables.
@@ -156,7 +212,7 @@ fn all_replicas_have_what_a_transaction_has_changed() {
         assert_eq!(here.dump(), expected, "{statements}");
         assert_eq!(there.dump(), expected, "{statements}");
     }
-    assert_eq!(here.machine.digest(), there.machine.digest());
+    assert_eq!(here.file(DEFAULT).stamp(), there.file(DEFAULT).stamp());
 }
 
 #[test]
@@ -168,7 +224,11 @@ fn no_change_is_missed_when_the_log_begins_anew() {
     let checkpoint = "PRAGMA wal_checkpoint";
     let busy = replica.client().query_row(checkpoint, [], |row| row.get(0));
     assert_eq!(busy, Ok(0));
-    let refused = replica.take("INSERT INTO b VALUES (1)", &replica.machine.frames());
+    let refused = replica.take(
+        DEFAULT,
+        "INSERT INTO b VALUES (1)",
+        &replica.file(DEFAULT).frames,
+    );
     assert!(refused.is_err(), "{refused:?}");
     assert!(replica.apply(&small(replica.write("INSERT INTO a VALUES (1)"))));
     assert!(replica.dump()[0].contains("Integer(1)"));
@@ -194,8 +254,9 @@ fn no_change_is_missed_after_another_program_has_opened_the_file() {
     let mut replica = Replica::new();
     let create = small(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&create));
-    let mut replica = replica.restart(|directory| {
-        let other = Connection::open(database(directory)).expect("it is a file of SQLite");
+    let path = replica.path(DEFAULT);
+    let mut replica = replica.restart(|_| {
+        let other = Connection::open(path).expect("it is a file of SQLite");
         assert_eq!(dump(&other), ["a: []"]);
     });
     // It hears of its whole log again.
@@ -210,9 +271,9 @@ fn a_transaction_whose_changes_cannot_be_found_is_not_taken_for_an_empty_one() {
     assert!(replica.apply(&small(
         replica.write("CREATE TABLE a (x); INSERT INTO a VALUES (1)")
     )));
-    let missed = replica.take("UPDATE a SET x = 2", &other.machine.frames());
+    let missed = replica.take(DEFAULT, "UPDATE a SET x = 2", &other.file(DEFAULT).frames);
     assert!(missed.is_err(), "{missed:?}");
-    let empty = replica.take("UPDATE a SET x = x", &replica.machine.frames());
+    let empty = replica.take(DEFAULT, "UPDATE a SET x = x", &replica.file(DEFAULT).frames);
     assert_eq!(empty.expect("it can be committed"), None);
 }
 
@@ -233,10 +294,10 @@ fn of_two_changes_to_the_same_state_one_is_made() {
 fn a_replica_never_waits_for_a_client() {
     let mut replica = Replica::new();
     let change = small(replica.write("CREATE TABLE a (x)"));
-    let client = std::sync::Arc::new(std::sync::Mutex::new(replica.client()));
+    let client = Arc::new(std::sync::Mutex::new(replica.client()));
     let runtime = tokio::runtime::Runtime::new().expect("it starts");
     let turn = runtime
-        .block_on(replica.machine.turns().wait())
+        .block_on(Arc::clone(&replica.file(DEFAULT).turns).wait())
         .expect("it is free");
     let interrupt;
     {
@@ -255,10 +316,10 @@ fn a_replica_never_waits_for_a_client() {
 fn who_has_lost_its_turn_at_the_end_proposes_nothing() {
     let mut replica = Replica::new();
     let change = small(replica.write("CREATE TABLE a (x)"));
-    let client = std::sync::Arc::new(std::sync::Mutex::new(replica.client()));
+    let client = Arc::new(std::sync::Mutex::new(replica.client()));
     let runtime = tokio::runtime::Runtime::new().expect("it starts");
     let turn = runtime
-        .block_on(replica.machine.turns().wait())
+        .block_on(Arc::clone(&replica.file(DEFAULT).turns).wait())
         .expect("it is free");
     std::thread::scope(|scope| {
         let writes = client.lock().expect("nobody panics");
@@ -269,96 +330,27 @@ fn who_has_lost_its_turn_at_the_end_proposes_nothing() {
         let ended = writes.query_row(endless, [], |row| row.get::<_, i64>(0));
         assert!(ended.is_err(), "the replica has ended it");
         // To wait now until the change is applied would take for ever, because the replica waits for this connection.
-        assert!(!turn.has_written());
+        assert!(!turn.end_writing());
         drop(writes);
         assert!(applied.join().expect("nobody panics"));
     });
 }
 
 #[test]
-fn a_snapshot_and_a_restart_keep_all_data() {
-    let (mut here, mut there) = (Replica::new(), Replica::new());
-    let first = small(here.write("CREATE TABLE a (x); INSERT INTO a VALUES (5)"));
-    here.apply(&first);
-    let Command::Change {
-        base,
-        checksum,
-        pages,
-        ..
-    } = small(here.write("INSERT INTO a VALUES (6)"))
-    else {
-        panic!("it is a change")
-    };
-    // The half of a large change is there, too.
-    let (name, number) = (7, pages.len() as u32);
-    here.apply(&Command::Stage(
-        Progress {
-            change: name,
-            pages: 0,
-        },
-        pages,
-    ));
-    let mut snapshot = Vec::new();
-    let mut view = here.machine.snapshot().expect("a view");
-    let staged = Progress {
-        change: name,
-        pages: number,
-    };
-    let last = Command::Change {
-        base,
-        checksum,
-        staged,
-        pages: Vec::new(),
-    };
-    assert!(here.apply(&last));
-    view.write_to(&mut snapshot).expect("it is written");
-
-    let restored = there.machine.restore(&mut snapshot.as_slice());
-    restored.expect("it is read");
-    there.index = here.index - 1;
-    assert_ne!(here.dump(), there.dump(), "the view is older");
-    assert!(there.apply(&last));
-    assert_eq!(here.dump(), there.dump());
-
-    // It restarts at the beginning of its log, and hears of everything again.
-    let before = here.dump();
-    here.machine = Machine::open(here.dir.path(), 0).expect("it opens again");
-    assert_eq!(here.dump(), before);
-    here.index = 0;
-    assert!(here.apply(&first));
-    assert_eq!(here.dump(), before, "the database is ahead of the log");
-}
-
-#[test]
-fn a_damaged_snapshot_changes_nothing() {
-    let (mut here, mut there) = (Replica::new(), Replica::new());
-    let change = small(here.write("CREATE TABLE a (x); INSERT INTO a VALUES (5)"));
-    here.apply(&change);
-    let mut snapshot = Vec::new();
-    let mut view = here.machine.snapshot().expect("a view");
-    view.write_to(&mut snapshot).expect("it is written");
-    let last = snapshot.len() - 1;
-    snapshot[last] ^= 1;
-    assert!(there.machine.restore(&mut snapshot.as_slice()).is_err());
-    assert_eq!(there.dump(), Replica::new().dump());
-}
-
-#[test]
-fn a_database_without_its_position_is_refused() {
+fn databases_without_a_whole_catalog_are_damage() {
     let mut replica = Replica::new();
-    let change = small(replica.write("CREATE TABLE a (x)"));
-    replica.apply(&change);
-    fs::remove_file(replica.dir.path().join("position")).expect("it is there");
-    let opened = Machine::open(replica.dir.path(), 0).map(drop);
-    let error = opened.expect_err("it has lost its place in the log");
-    assert!(
-        error.to_string().contains("replace this replica"),
-        "{error}"
-    );
+    assert!(replica.apply(&small(replica.write("CREATE TABLE a (x)"))));
+    let (directory, catalog) = (replica.dir.path(), replica.dir.path().join("catalog"));
+    let mut bytes = fs::read(&catalog).expect("it is there");
+    bytes[0] ^= 1;
+    fs::write(&catalog, bytes).expect("it is written");
+    assert!(Machine::open(directory).is_err_and(|it| it.is_damage()));
+    fs::remove_file(catalog).expect("it is there");
+    assert!(Machine::open(directory).is_err_and(|it| it.is_damage()));
 }
 
 /// Returns commands that differ from a right change in one thing each.
-fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Command> {
+fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
     let page = |number, bytes| Page {
         number,
         content: vec![7; bytes].into(),
@@ -388,12 +380,10 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Command> {
         }
         commands.push(small(change));
     }
-    let checksum = right.checksum ^ 1;
-    commands.push(small(Change {
-        checksum,
-        ..right.clone()
-    }));
-    let stage = |change, pages| Command::Stage(Progress { change, pages: 0 }, pages);
+    let mut twice = right.clone();
+    twice.pages.push(right.pages[0].clone());
+    commands.push(small(twice));
+    let stage = |change, pages| Action::Stage(Progress { change, pages: 0 }, pages);
     commands.extend([
         stage(0, right.pages.clone()),
         stage(1, vec![]),
@@ -410,12 +400,12 @@ fn an_invalid_command_is_refused_also_after_a_restart() {
     let right = replica.write("CREATE TABLE b (x); INSERT INTO a VALUES (1)");
     let invalid = invalid_commands(&replica, &right);
     let hear_the_rest = |replica: &mut Replica| {
-        let digest = replica.machine.digest();
+        let catalog = lock(&replica.machine.shared.catalog).clone();
         for (number, command) in invalid.iter().enumerate() {
             assert!(!replica.apply(command), "command {number}");
         }
         assert!(!replica.apply_bytes(vec![255; 3]));
-        assert_eq!(replica.machine.digest(), digest);
+        assert_eq!(*lock(&replica.machine.shared.catalog), catalog);
         assert!(replica.apply(&small(right.clone())));
         assert_eq!(replica.dump(), ["a: [[Integer(1)]]", "b: []"]);
     };
@@ -440,41 +430,17 @@ fn pages_that_sqlite_cannot_parse_stop_no_replica() {
 
     let mut replica = replica.restart(|_| {});
     assert!(replica.apply(&garbage));
-    assert!(replica.machine.snapshot().is_ok());
+    assert!(replica.database(DEFAULT).open_verified().is_ok());
     // A backup can take their place.
     assert!(replica.apply(&small(Change { base: 1, ..right })));
     assert_eq!(replica.dump(), ["a: []"]);
 }
 
 #[test]
-fn a_replica_with_a_damaged_file_stops_instead_of_refusing() {
-    let mut replica = Replica::new();
-    assert!(replica.apply(&small(replica.write("CREATE TABLE a (x)"))));
-    let other = Connection::open(database(replica.dir.path())).expect("it is a file of SQLite");
-    other
-        .execute_batch("INSERT INTO a VALUES (1)")
-        .expect("it writes");
-    // The others refuse a change that builds on the damage. So this replica must not acknowledge it.
-    let change = small(replica.write("INSERT INTO a VALUES (2)"));
-    assert!(catch_unwind(AssertUnwindSafe(|| replica.apply(&change))).is_err());
-    drop(replica.machine);
-    let opened = Machine::open(replica.dir.path(), 0).map(drop);
-    let error = opened.expect_err("it is damaged").to_string();
-    assert!(error.contains("no longer the same"), "{error}");
-}
-
-#[test]
 fn a_replica_with_damaged_staged_pages_stops_instead_of_refusing() {
     let mut replica = Replica::new();
-    let change = replica.write("CREATE TABLE a (x)");
-    let progress = |pages| Progress { change: 1, pages };
-    let last = Command::Change {
-        base: change.base,
-        checksum: change.checksum,
-        staged: progress(change.pages.len() as u32),
-        pages: Vec::new(),
-    };
-    assert!(replica.apply(&Command::Stage(progress(0), change.pages)));
+    let [first, last] = staged(replica.write("CREATE TABLE a (x)"));
+    assert!(replica.apply(&first));
     let path = replica.dir.path().join("staged-0000000000000001");
     let mut bytes = fs::read(&path).expect("it is there");
     bytes[5_000] ^= 1;
@@ -485,31 +451,65 @@ fn a_replica_with_damaged_staged_pages_stops_instead_of_refusing() {
 #[test]
 fn only_the_owner_can_read_the_files() {
     let files = |directory: &Path| {
-        let files = fs::read_dir(directory).expect("it is there");
-        Vec::from_iter(files.map(|file| file.expect("it is there").path()))
+        let folders = [directory.to_owned(), directory.join("databases")];
+        let files = folders.map(|it| fs::read_dir(it).expect("it is there"));
+        Vec::from_iter(
+            files
+                .into_iter()
+                .flatten()
+                .map(|it| it.expect("it is there").path()),
+        )
     };
-    let stage_and_check = |replica: &mut Replica| {
-        let pages = replica.write("CREATE TABLE a (x)").pages;
-        assert!(replica.apply(&Command::Stage(
-            Progress {
-                change: 1,
-                pages: 0
-            },
-            pages
-        )));
-        let files = files(replica.dir.path());
-        assert_eq!(files.len(), 5, "{files:?}");
-        for file in files {
-            let mode = file.metadata().expect("it is there").permissions().mode();
-            assert_eq!(mode & 0o777, 0o600, "{}", file.display());
-        }
-    };
-    let mut replica = Replica::new();
-    stage_and_check(&mut replica);
-    stage_and_check(&mut replica.restart(|directory| {
+    let mut replica = Replica::new().restart(|directory| {
         fs::write(directory.join("upload-unfinished"), "").expect("it is written");
-        for file in files(directory) {
-            fs::set_permissions(file, Permissions::from_mode(0o644)).expect("it is ours");
-        }
-    }));
+    });
+    let [first, _] = staged(replica.write("CREATE TABLE a (x)"));
+    assert!(replica.apply(&first));
+    let files = files(replica.dir.path());
+    assert_eq!(files.len(), 6, "{files:?}");
+    for file in files {
+        let mode = file.metadata().expect("it is there").permissions().mode();
+        assert_eq!(mode & 0o077, 0, "{}", file.display());
+    }
+}
+
+#[test]
+fn the_data_and_the_log_of_the_former_program_are_read() {
+    // Its file began as SQLite creates one.
+    let dir = tempfile::tempdir().expect("a directory");
+    let old = Connection::open(dir.path().join("database.sqlite")).expect("it is created");
+    old.execute_batch("PRAGMA journal_mode = WAL")
+        .expect("it is written");
+    assert_eq!(Page::read(&old, 1), Ok(Some(Page::of_empty_database())));
+    drop(old);
+
+    let mut former = Replica::new();
+    let log = [
+        "CREATE TABLE a (x)",
+        "INSERT INTO a VALUES (1)",
+        "INSERT INTO a VALUES (2)",
+    ]
+    .map(|sql| {
+        // The file has the first two changes, and the position is before both.
+        let backup = dir.path().join("database.sqlite");
+        former
+            .client()
+            .execute_batch("PRAGMA wal_checkpoint")
+            .expect("it is written");
+        fs::copy(former.path(DEFAULT), backup).expect("it is copied");
+        let Change {
+            base,
+            checksum,
+            pages,
+        } = former.write(sql);
+        let command = (1_u8, base, checksum, Progress::default(), pages);
+        let command = postcard::to_stdvec(&command).expect("it is written");
+        assert!(former.apply_bytes(command.clone()));
+        command
+    });
+    fs::write(dir.path().join("position"), [0; 7]).expect("it is written");
+    let mut replica = Replica::open(dir);
+    assert_eq!(replica.dump(), ["a: [[Integer(1)]]"]);
+    assert_eq!(log.map(|it| replica.apply_bytes(it)), [false, false, true]);
+    assert_eq!(replica.restart(|_| {}).dump(), former.dump());
 }

@@ -7,31 +7,27 @@ use rusqlite::Connection;
 use rusqlite::ffi::SQLITE_CONSTRAINT_COMMITHOOK;
 
 use crate::files::frames::Frames;
-use crate::files::pages::{Page, PagesError, Stamp, checksum_with, count, numbers};
+use crate::files::pages::{Page, PagesError, Stamp, count, numbers};
 
-/// The pages that a transaction has changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
-    /// The index of the change before. If another one came between, this one has seen an old state.
-    pub base: u64,
-    /// The checksum of all pages after it.
-    pub checksum: u64,
-    /// The new pages.
-    pub pages: Vec<Page>,
-}
-
-/// Lets a transaction write, and begins it if it hasn't read. Returns how many pages there are, for [`take`].
+/// Lets a transaction write, and begins it if it hasn't read. The database may grow to `count_max` pages. Returns how many pages there
+/// are, for [`take`].
 ///
 /// # Errors
 /// Those of SQLite, also if what was read has changed since.
-pub fn begin(connection: &Connection) -> rusqlite::Result<u32> {
+pub fn begin(connection: &Connection, count_max: u32) -> rusqlite::Result<u32> {
     if connection.is_autocommit() {
-        connection.execute_batch("BEGIN IMMEDIATE")?;
+        connection.prepare_cached("BEGIN IMMEDIATE")?.execute([])?;
     }
+    limit(connection, count_max)?;
     count(connection)
 }
 
-/// Takes a transaction back, and returns what it had changed, if anything.
+fn limit(connection: &Connection, count_max: u32) -> rusqlite::Result<()> {
+    let limit = format!("PRAGMA max_page_count = {count_max}");
+    connection.query_row(&limit, [], |_| Ok(()))
+}
+
+/// Takes a transaction back. Returns the index of the change before it, and the pages that it had written. Some may be as they were.
 ///
 /// # Errors
 /// Those of SQLite and its files, and if a row is missing that another one refers to. The transaction is taken back also then.
@@ -39,25 +35,18 @@ pub fn take(
     connection: &Connection,
     frames: &Frames,
     before: u32,
-) -> Result<Option<Change>, PagesError> {
+) -> Result<(u64, Vec<Page>), PagesError> {
     let written = written(connection, frames, before);
     end(connection)?;
-    let (base, written) = written?;
-    let mut pages = Vec::new();
-    for page in written {
-        if Page::read(connection, page.number)?.as_ref() != Some(&page) {
-            pages.push(page);
-        }
+    written
+}
+
+/// Takes a transaction back, unless SQLite has done that already.
+pub fn roll_back(connection: &Connection) {
+    if !connection.is_autocommit() {
+        // A connection that keeps its transaction is not used again.
+        let _ = connection.execute_batch("ROLLBACK");
     }
-    if pages.is_empty() {
-        return Ok(None);
-    }
-    let checksum = checksum_with(connection, pages.iter().cloned().map(Ok))?;
-    Ok(Some(Change {
-        base,
-        checksum,
-        pages,
-    }))
 }
 
 /// SQLite looks only at `COMMIT` whether all rows are there that others refer to. Then the connection refuses it, and takes everything back.
@@ -114,6 +103,7 @@ fn prove_that_changes_are_listed(
     connection: &Connection,
     frames: &Frames,
 ) -> Result<(), PagesError> {
+    limit(connection, u32::MAX - 1)?;
     connection.execute_batch("CREATE TABLE little_raft_never_committed (x)")?;
     match listed(connection, frames)?.is_empty() {
         true => {

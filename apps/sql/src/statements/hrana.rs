@@ -1,6 +1,9 @@
 //! Requests of libSQL's protocol *Hrana*, over HTTP: many in one call, on one session.
 //! <https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md> describes it.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use libsql_hrana::proto::{
     Batch, BatchCond, BatchResult, BatchStreamResp, CloseSqlStreamResp, CloseStreamResp, Col,
     DescribeCol, DescribeParam, DescribeResult, DescribeStreamResp, Error, ExecuteStreamResp,
@@ -10,8 +13,9 @@ use libsql_hrana::proto::{
 use rusqlite::Statement;
 
 use crate::failure::Failure;
+use crate::files::database::Database;
 use crate::statements::client::Prepared;
-use crate::statements::session::Session;
+use crate::statements::statistics::Statistics;
 use crate::statements::value;
 
 /// The most that the answer to one call may contain, in bytes.
@@ -21,14 +25,67 @@ const TEXTS_MAX: usize = 1_000;
 /// The most bytes of these texts together.
 const TEXTS_BYTES_MAX: usize = 64 << 20;
 
-/// Carries out one request. Returns `None` as the session if the client has closed it.
-pub fn answer(session: &mut Option<Session>, request: StreamRequest) -> StreamResult {
+/// Carries out a prepared statement.
+pub type Run<'a, T> = &'a mut dyn FnMut(&mut Prepared<'_>) -> Result<T, Failure>;
+
+/// Something that carries out the statements of one client.
+pub trait Statements {
+    /// Carries out one statement. `run` binds its values and collects its rows.
+    ///
+    /// # Errors
+    /// Those of SQLite, and if the changes can't be committed.
+    fn execute<T: Default>(&mut self, sql: &str, run: Run<'_, T>) -> Result<T, Failure>;
+
+    /// Carries out many statements, and ends at the first that fails.
+    ///
+    /// # Errors
+    /// As [`execute`](Self::execute).
+    fn execute_all(&mut self, sql: &str) -> Result<(), Failure>;
+
+    /// Looks at a statement without carrying it out.
+    ///
+    /// # Errors
+    /// Those of SQLite.
+    fn describe<T>(&mut self, sql: &str, look: fn(&Statement<'_>) -> T) -> Result<T, Failure>;
+
+    /// Returns whether the client has begun no transaction.
+    fn is_autocommit(&self) -> bool;
+
+    /// Returns what the protocol keeps for the client.
+    fn stream(&mut self) -> &mut Stream;
+}
+
+/// What the protocol keeps for one client.
+pub struct Stream {
+    /// Texts that the client has stored under a number.
+    pub texts: HashMap<i32, String>,
+    /// The bytes of all rows in the answer to the current call.
+    pub answer_bytes: usize,
+    /// The client has closed it.
+    pub is_closed: bool,
+    statistics: Arc<Statistics>,
+}
+
+impl Stream {
+    /// Creates the stream of a new client.
+    pub fn new(database: &Database) -> Self {
+        Self {
+            texts: HashMap::new(),
+            answer_bytes: 0,
+            is_closed: false,
+            statistics: Arc::clone(&database.traffic.statistics),
+        }
+    }
+}
+
+/// Carries out one request.
+pub fn answer(session: &mut impl Statements, request: &StreamRequest) -> StreamResult {
     if matches!(request, StreamRequest::Close(_)) {
-        *session = None;
+        session.stream().is_closed = true;
         let response = StreamResponse::Close(CloseStreamResp {});
         return StreamResult::Ok { response };
     }
-    let Some(session) = session else {
+    if session.stream().is_closed {
         let closed = Failure::new(
             "STREAM_CLOSED",
             "the request comes after the one that has closed the stream",
@@ -36,7 +93,7 @@ pub fn answer(session: &mut Option<Session>, request: StreamRequest) -> StreamRe
         return StreamResult::Error {
             error: error(closed),
         };
-    };
+    }
     match respond(session, request) {
         Ok(response) => StreamResult::Ok { response },
         Err(failure) => StreamResult::Error {
@@ -53,7 +110,10 @@ pub fn error(failure: Failure) -> Error {
     }
 }
 
-fn respond(session: &mut Session, request: StreamRequest) -> Result<StreamResponse, Failure> {
+fn respond(
+    session: &mut impl Statements,
+    request: &StreamRequest,
+) -> Result<StreamResponse, Failure> {
     Ok(match request {
         StreamRequest::Execute(request) => {
             let result = execute(session, &request.stmt)?;
@@ -64,32 +124,34 @@ fn respond(session: &mut Session, request: StreamRequest) -> Result<StreamRespon
             StreamResponse::Batch(BatchStreamResp { result })
         }
         StreamRequest::Sequence(request) => {
-            let sql = text(session, request.sql, request.sql_id)?;
-            session.execute_all(&sql)?;
+            let sql = text(session.stream(), &request.sql, request.sql_id)?;
+            let statistics = Arc::clone(&session.stream().statistics);
+            statistics.measure(&sql, || session.execute_all(&sql))?;
             StreamResponse::Sequence(SequenceStreamResp {})
         }
         StreamRequest::Describe(request) => {
-            let sql = text(session, request.sql, request.sql_id)?;
+            let sql = text(session.stream(), &request.sql, request.sql_id)?;
             let result = session.describe(&sql, describe)?;
             StreamResponse::Describe(DescribeStreamResp { result })
         }
         StreamRequest::StoreSql(request) => {
-            let bytes: usize = session.texts.values().map(String::len).sum();
-            if session.texts.len() >= TEXTS_MAX || bytes + request.sql.len() > TEXTS_BYTES_MAX {
+            let texts = &mut session.stream().texts;
+            let bytes: usize = texts.values().map(String::len).sum();
+            if texts.len() >= TEXTS_MAX || bytes + request.sql.len() > TEXTS_BYTES_MAX {
                 let text = format!(
                     "a stream may store {TEXTS_MAX} texts of {TEXTS_BYTES_MAX} bytes together at most"
                 );
                 return Err(Failure::new("SQL_STORE_FULL", text));
             }
-            if session.texts.contains_key(&request.sql_id) {
+            if texts.contains_key(&request.sql_id) {
                 let text = format!("SQL text {} already exists", request.sql_id);
                 return Err(Failure::new("SQL_EXISTS", text));
             }
-            session.texts.insert(request.sql_id, request.sql);
+            texts.insert(request.sql_id, request.sql.clone());
             StreamResponse::StoreSql(StoreSqlStreamResp {})
         }
         StreamRequest::CloseSql(request) => {
-            session.texts.remove(&request.sql_id);
+            session.stream().texts.remove(&request.sql_id);
             StreamResponse::CloseSql(CloseSqlStreamResp {})
         }
         StreamRequest::GetAutocommit(_) => {
@@ -106,9 +168,9 @@ fn respond(session: &mut Session, request: StreamRequest) -> Result<StreamRespon
 }
 
 /// A statement is sent as a text, or as the number of a stored one.
-fn text(session: &Session, sql: Option<String>, number: Option<i32>) -> Result<String, Failure> {
-    let stored = |number| session.texts.get(&number).cloned();
-    sql.or_else(|| number.and_then(stored)).ok_or_else(|| {
+fn text(stream: &Stream, sql: &Option<String>, number: Option<i32>) -> Result<String, Failure> {
+    let stored = || stream.texts.get(&number?);
+    sql.as_ref().or_else(stored).cloned().ok_or_else(|| {
         Failure::new(
             "SQL_NOT_FOUND",
             "the request has neither a text nor the number of a stored one",
@@ -116,14 +178,16 @@ fn text(session: &Session, sql: Option<String>, number: Option<i32>) -> Result<S
     })
 }
 
-fn execute(session: &mut Session, statement: &Stmt) -> Result<StmtResult, Failure> {
-    let sql = text(session, statement.sql.clone(), statement.sql_id)?;
-    let mut bytes = session.answer_bytes;
+fn execute(session: &mut impl Statements, statement: &Stmt) -> Result<StmtResult, Failure> {
+    let stream = session.stream();
+    let sql = text(stream, &statement.sql, statement.sql_id)?;
+    let (mut bytes, statistics) = (stream.answer_bytes, Arc::clone(&stream.statistics));
+    let wants_rows = statement.want_rows.unwrap_or(true);
     let result = session.execute(&sql, &mut |prepared| {
         value::bind(&mut prepared.statement, statement)?;
-        run(prepared, statement.want_rows.unwrap_or(true), &mut bytes).map(Some)
+        statistics.measure(&sql, || run(prepared, wants_rows, &mut bytes).map(Some))
     })?;
-    session.answer_bytes = bytes;
+    session.stream().answer_bytes = bytes;
     // A statement that only begins or ends a transaction has no rows.
     Ok(result.unwrap_or_else(nothing))
 }
@@ -158,13 +222,15 @@ fn run(
         if !wants_rows {
             continue;
         }
-        let values = (0..row.as_ref().column_count())
-            .map(|column| Ok(value::from_sqlite(row.get_ref(column)?)));
-        let values = values.collect::<rusqlite::Result<Vec<_>>>()?;
-        *bytes += values.iter().map(value::bytes).sum::<usize>();
-        if *bytes > ANSWER_MAX {
-            let text = format!("the answer would have more than {ANSWER_MAX} bytes");
-            return Err(Failure::new("RESPONSE_TOO_LARGE", text));
+        let mut values = Vec::new();
+        for column in 0..row.as_ref().column_count() {
+            let value = value::from_sqlite(row.get_ref(column)?);
+            *bytes += value::bytes(&value);
+            if *bytes > ANSWER_MAX {
+                let text = format!("the answer would have more than {ANSWER_MAX} bytes");
+                return Err(Failure::new("RESPONSE_TOO_LARGE", text));
+            }
+            values.push(value);
         }
         rows.push(Row { values });
     }
@@ -208,7 +274,7 @@ fn describe(statement: &Statement<'_>) -> DescribeResult {
 }
 
 /// Carries out statements, each under a condition on those before.
-pub fn batch(session: &mut Session, batch: &Batch) -> BatchResult {
+pub fn batch(session: &mut impl Statements, batch: &Batch) -> BatchResult {
     let mut result = BatchResult::default();
     for step in &batch.steps {
         let condition = step.condition.as_ref();
@@ -226,7 +292,7 @@ pub fn batch(session: &mut Session, batch: &Batch) -> BatchResult {
     result
 }
 
-fn holds(condition: &BatchCond, result: &BatchResult, session: &Session) -> bool {
+fn holds(condition: &BatchCond, result: &BatchResult, session: &impl Statements) -> bool {
     match condition {
         BatchCond::None => false,
         BatchCond::Ok { step } => matches!(result.step_results.get(*step as usize), Some(Some(_))),

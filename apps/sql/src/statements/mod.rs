@@ -1,13 +1,68 @@
 //! The statements of clients. They run in SQLite, and their changes become commands.
+//!
+//! A call that is a whole transaction goes to its database's [`writer`], which runs many of them in one transaction of SQLite. Any other
+//! call gets a [`session`] of its own.
 
+pub mod call;
 pub mod change;
 pub mod client;
+mod ffi;
 pub mod hrana;
+pub mod pool;
 pub mod sandbox;
 #[cfg(test)]
-pub mod sandbox_tests;
+mod sandbox_tests;
 pub mod session;
 #[cfg(test)]
 pub mod session_tests;
+mod shared;
+pub mod statistics;
 pub mod streams;
 pub mod value;
+mod words;
+pub mod writer;
+#[cfg(test)]
+mod writer_tests;
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// So many quick reads of one database run at a time, and so many connections wait for them.
+pub const READERS: usize = 2;
+
+/// So many new sessions and backups of one database have a thread at a time. The other threads are left to other databases.
+const THREADS: usize = 256;
+
+/// What the clients of one database share.
+pub struct Traffic {
+    /// The calls that wait for the writer.
+    pub writes: writer::Queue,
+    /// A permit for each reader.
+    pub readers: Semaphore,
+    threads: Arc<Semaphore>,
+    /// The permit for the one upload that may run.
+    pub upload: Arc<Semaphore>,
+    /// The statements that have run here.
+    pub statistics: Arc<statistics::Statistics>,
+}
+
+impl Default for Traffic {
+    fn default() -> Self {
+        Self {
+            writes: writer::Queue::default(),
+            readers: Semaphore::new(READERS),
+            threads: Arc::new(Semaphore::new(THREADS)),
+            upload: Arc::new(Semaphore::new(1)),
+            statistics: Arc::default(),
+        }
+    }
+}
+
+impl Traffic {
+    /// Waits until this database may take one more thread. The thread keeps the permit.
+    pub async fn wait_for_thread(&self) -> OwnedSemaphorePermit {
+        let permit = Arc::clone(&self.threads).acquire_owned().await;
+        permit.expect("nobody closes it")
+    }
+}

@@ -7,6 +7,8 @@ use rusqlite::config::DbConfig;
 use rusqlite::hooks::{AuthAction, AuthContext};
 use rusqlite::limits::Limit;
 
+use crate::files::pages;
+
 /// The longest pattern of `LIKE` and `GLOB`, in bytes. SQLite calls itself for each wildcard, and its own limit overflows the stack.
 const PATTERN_BYTES_MAX: i32 = 5_000;
 /// These functions are refused. SQLite itself refuses `load_extension`, with the error that clients know from libSQL.
@@ -76,7 +78,7 @@ const PRAGMAS_TO_READ: &[&str] = &["auto_vacuum", "journal_mode", "page_size", "
 /// # Errors
 /// Those of SQLite.
 pub fn open(path: &Path) -> rusqlite::Result<Connection> {
-    let connection = Connection::open(path)?;
+    let connection = pages::connect(path)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FTS3_TOKENIZER, false)?;
     connection.set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, PATTERN_BYTES_MAX)?;

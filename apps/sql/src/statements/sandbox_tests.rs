@@ -1,8 +1,11 @@
 //! Statements reach nothing but the database.
 
+use std::time::Duration;
+
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
+use crate::statements::hrana::Statements;
 use crate::statements::session_tests::{Database, ask, code};
 
 impl Database {
@@ -121,4 +124,43 @@ fn searches_work_also_in_views_and_triggers() {
         let dropped = client.execute_all("DROP VIEW v; DROP TRIGGER g; DROP TABLE f");
         assert_eq!(dropped, Ok(()));
     }
+}
+
+#[test]
+fn only_the_first_statement_of_a_text_is_prepared() {
+    let database = Database::new();
+    database.call(&["CREATE TABLE c (x CHECK (x > 0))"]);
+    for sql in [
+        &"END;".repeat(100_000),
+        "INSERT INTO c VALUES (1); PRAGMA ignore_check_constraints = ON",
+    ] {
+        assert_eq!(database.call(&[sql])[0]["code"], "SQL_MANY_STATEMENTS");
+    }
+    let inserted = database.call(&["INSERT INTO c VALUES (-1); -- the end"]);
+    assert_eq!(inserted[0]["code"], "SQLITE_CONSTRAINT");
+}
+
+/// The replica would wait for such a lock, and so would all other databases.
+#[test]
+fn no_statement_takes_the_lock_for_writes_without_a_turn() {
+    let database = Database::new();
+    let mut client = database.session();
+    let fill = "CREATE VIRTUAL TABLE f USING fts4(x); INSERT INTO f VALUES ('a'); INSERT INTO f VALUES ('b');
+         CREATE INDEX i ON t (x); INSERT INTO t VALUES (1)";
+    assert_eq!(client.execute_all(fill), Ok(()));
+    let other = Connection::open(&database.file().stored.path).expect("it opens");
+    other.busy_timeout(Duration::ZERO).expect("it is set");
+    for sql in [
+        "SELECT optimize(f) FROM f",
+        "SELECT * FROM pragma_optimize(65538)",
+    ] {
+        drop(client.execute_all(&format!("BEGIN; {sql}")));
+        let is_free = other.execute_batch("BEGIN IMMEDIATE; ROLLBACK").is_ok();
+        assert!(is_free || client.writes(), "{sql}");
+        assert_eq!(code(&mut client, "ROLLBACK"), None);
+    }
+    assert_eq!(
+        client.execute_all("SELECT optimize(f) FROM f; PRAGMA optimize"),
+        Ok(())
+    );
 }

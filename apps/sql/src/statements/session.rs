@@ -1,28 +1,43 @@
 //! One client's statements, and its transactions, whose changes go to all replicas.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use rusqlite::{Batch, Connection, MAIN_DB, Statement, TransactionState};
 
 use crate::failure::Failure;
+use crate::files::database::Database;
+use crate::files::open::OpenFile;
 use crate::files::turns::{Turn, lock};
 use crate::service::Service;
-use crate::statements::change::{self, take};
-use crate::statements::client::{Caller, Kind, Prepared, Watched, has_usual_settings};
+use crate::statements::call::Origin;
+use crate::statements::change::{self, roll_back, take};
+use crate::statements::client::{Caller, Client, Kind, Prepared, set_read_only};
+use crate::statements::hrana::{Run, Statements, Stream};
+use crate::statements::pool::Role;
 
 /// A client's connection, and its transaction.
 pub struct Session {
     service: Arc<Service>,
-    connection: Arc<Mutex<Connection>>,
-    watched: Arc<Watched>,
-    /// Texts that the client has stored under a number.
-    pub texts: HashMap<i32, String>,
-    /// The bytes of all rows in the answer to the current call.
-    pub answer_bytes: usize,
+    client: Client,
+    file: Arc<OpenFile>,
+    /// Its database.
+    pub database: Arc<Database>,
+    stream: Stream,
+    origin: Origin,
     transaction: Option<Transaction>,
-    /// It reads what this replica has, and may miss what others have committed.
-    is_stale: bool,
+    freshness: Freshness,
+    has_written: bool,
+}
+
+/// What a session must do to see all that was committed before its call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Freshness {
+    /// It must ask the group.
+    Unknown,
+    /// Nothing: the replica has asked the group since the call came.
+    CaughtUp,
+    /// Nothing: its client is content with what this replica has, and only reads.
+    Stale,
 }
 
 /// The transaction that a client has begun.
@@ -39,46 +54,63 @@ struct Writes {
     pages: u32,
 }
 
-/// Carries out a prepared statement.
-type Run<'a, T> = &'a mut dyn FnMut(&mut Prepared<'_>) -> Result<T, Failure>;
-
 impl Session {
-    /// Opens the database for a client. If it `is_stale`, it only reads, and may miss what was committed just now.
+    /// Opens a database for a client.
     ///
     /// # Errors
-    /// Those of SQLite.
-    pub fn new(service: Arc<Service>, is_stale: bool) -> Result<Self, Failure> {
-        let (connection, watched) = service.open()?;
+    /// If the database is deleted or damaged, and those of SQLite.
+    pub fn new(
+        service: Arc<Service>,
+        database: Arc<Database>,
+        freshness: Freshness,
+    ) -> Result<Self, Failure> {
+        let settings = service.record(&database)?.settings;
+        let file = database.open_verified()?;
+        let client = file.pool.take(&file, Role::Reader)?;
+        client.watched.work_for(None, settings.statement_max());
         Ok(Self {
             service,
-            connection: Arc::new(Mutex::new(connection)),
-            watched,
-            texts: HashMap::new(),
-            answer_bytes: 0,
+            client,
+            file,
+            stream: Stream::new(&database),
+            database,
+            origin: Origin::default(),
             transaction: None,
-            is_stale,
+            freshness,
+            has_written: false,
         })
     }
 
     /// Begins a call. Its statements end when its caller leaves.
-    pub fn begin_call(&mut self, caller: Caller) {
-        self.watched.work_for(caller);
-        self.answer_bytes = 0;
+    ///
+    /// # Errors
+    /// If the database is deleted.
+    pub fn begin_call(&mut self, caller: Caller, origin: Origin) -> Result<(), Failure> {
+        let time = self
+            .service
+            .record(&self.database)?
+            .settings
+            .statement_max();
+        self.client.watched.work_for(Some(caller), time);
+        (self.stream.answer_bytes, self.origin) = (0, origin);
+        Ok(())
+    }
+
+    /// Ends a call. Others may commit before the next one.
+    pub fn end_call(&mut self) {
+        if self.freshness == Freshness::CaughtUp {
+            self.freshness = Freshness::Unknown;
+        }
     }
 
     /// Returns whether nobody waits for the answer to the current call.
     pub fn has_caller_left(&self) -> bool {
-        self.watched.has_caller_left()
-    }
-
-    /// Returns whether the client has begun no transaction.
-    pub fn is_autocommit(&self) -> bool {
-        self.transaction.is_none()
+        self.client.watched.has_caller_left()
     }
 
     /// Returns whether a new session would do as well: there is no transaction, no stored text, and no changed setting.
     pub fn is_like_new(&self) -> bool {
-        self.is_autocommit() && self.texts.is_empty() && has_usual_settings(&lock(&self.connection))
+        self.is_autocommit() && self.stream.texts.is_empty() && self.client.has_usual_settings()
     }
 
     /// Returns whether a transaction writes.
@@ -87,71 +119,9 @@ impl Session {
         transaction.is_some_and(|transaction| transaction.writes.is_some())
     }
 
-    /// Carries out one statement. `run` binds its values and collects its rows.
-    ///
-    /// # Errors
-    /// Those of SQLite, and if the changes can't be committed.
-    pub fn execute<T: Default>(&mut self, sql: &str, run: Run<'_, T>) -> Result<T, Failure> {
-        // SQLite doesn't know this one of libSQL.
-        let words = sql.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
-        let is_read_only = words
-            .trim_end_matches(';')
-            .eq_ignore_ascii_case("BEGIN TRANSACTION READONLY");
-        let sql = if is_read_only { "BEGIN" } else { sql };
-        let connection = Arc::clone(&self.connection);
-        let connection = lock(&connection);
-        let prepare = || connection.prepare(sql).map(Some);
-        let prepared = self.prepare(&connection, prepare)?;
-        let result = self.carry_out(prepared.expect("there is one"), run);
-        let result = result.map_err(|failure| self.watched.explain(failure));
-        if let Some(transaction) = self.transaction.as_mut().filter(|_| result.is_ok()) {
-            transaction.is_read_only |= is_read_only;
-        }
-        result
-    }
-
-    /// Carries out many statements, and ends at the first that fails.
-    ///
-    /// # Errors
-    /// As [`execute`](Self::execute).
-    pub fn execute_all(&mut self, sql: &str) -> Result<(), Failure> {
-        use rusqlite::fallible_iterator::FallibleIterator;
-        let connection = Arc::clone(&self.connection);
-        let connection = lock(&connection);
-        let (mut batch, watched) = (Batch::new(&connection, sql), Arc::clone(&self.watched));
-        while let Some(prepared) = self.prepare(&connection, || batch.next())? {
-            self.carry_out(prepared, &mut |prepared| {
-                let mut rows = prepared.statement.raw_query();
-                while rows.next()?.is_some() {}
-                Ok(())
-            })
-            .map_err(|failure| watched.explain(failure))?;
-        }
-        Ok(())
-    }
-
-    /// Looks at a statement without carrying it out.
-    ///
-    /// # Errors
-    /// Those of SQLite.
-    pub fn describe<T>(
-        &self,
-        sql: &str,
-        look: impl FnOnce(&Statement<'_>) -> T,
-    ) -> Result<T, Failure> {
-        let connection = lock(&self.connection);
-        let prepare = || connection.prepare(sql).map(Some);
-        let prepared = self.prepare(&connection, prepare)?;
-        Ok(look(&prepared.expect("there is one").statement))
-    }
-
     /// Takes back a transaction that is open. If the client comes again, it hears of it.
     pub fn give_up(&mut self) {
-        let connection = lock(&self.connection);
-        if !connection.is_autocommit() {
-            // SQLite has perhaps done it already.
-            let _ = connection.execute_batch("ROLLBACK");
-        }
+        roll_back(&lock(&self.client.connection));
         if let Some(transaction) = &mut self.transaction {
             transaction.writes = None;
         }
@@ -166,18 +136,17 @@ impl Session {
     fn prepare<'a>(
         &self,
         connection: &'a Connection,
-        prepare: impl FnOnce() -> rusqlite::Result<Option<Statement<'a>>>,
+        prepare: impl FnOnce() -> Result<Option<Prepared<'a>>, Failure>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
         if self.has_caller_left() {
             return Err(Failure::new("SQLITE_INTERRUPT", "the client has left"));
         }
         if self.is_lost(connection) {
             // The statement may name a table that was taken back with the transaction.
-            let prepared = self.watched.prepare(connection, prepare);
-            return prepared.map_err(|_| Failure::turn_lost());
+            return prepare().map_err(|_| Failure::turn_lost());
         }
         let caught_up = self.catch_up(connection);
-        match self.watched.prepare(connection, prepare) {
+        match prepare() {
             // The end of a text and the end of a transaction need no leader.
             Ok(None) => Ok(None),
             Ok(Some(prepared)) if matches!(prepared.seen.kind, Kind::Commit | Kind::RollBack) => {
@@ -192,11 +161,38 @@ impl Session {
         if connection.transaction_state(Some(MAIN_DB))? != TransactionState::None {
             return Ok(());
         }
-        if !self.is_stale {
+        if self.freshness == Freshness::Unknown {
             self.service.catch_up()?;
         }
-        // SQLite prepares statements with the schema that it has read last. This makes it forget that schema, and begins no read.
-        Ok(connection.execute_batch("PRAGMA writable_schema = RESET")?)
+        // A file gets no more changes once it is damaged or replaced.
+        if !Arc::ptr_eq(&self.database.open()?, &self.file) {
+            let text = "the database was repaired meanwhile: begin a new stream";
+            return Err(Failure::new("STREAM_EXPIRED", text));
+        }
+        if self.has_written && !self.writes() {
+            set_read_only(connection, true)?;
+        }
+        let version = self.file.schema_version();
+        Ok(self.client.watched.move_to(connection, version)?)
+    }
+
+    fn prepare_one<'a>(
+        &self,
+        connection: &'a Connection,
+        sql: &str,
+    ) -> Result<Prepared<'a>, Failure> {
+        let prepare = || self.client.watched.prepare(connection, sql).map(Some);
+        let prepared = self.prepare(connection, prepare);
+        Ok(prepared
+            .map_err(|it| it.suspect(&self.file))?
+            .expect("there is one"))
+    }
+
+    /// Carries out a statement, and says why if it fails.
+    fn run<T: Default>(&mut self, prepared: Prepared<'_>, run: Run<'_, T>) -> Result<T, Failure> {
+        let result = self.carry_out(prepared, run);
+        let failure = |failure| self.client.watched.explain(failure).suspect(&self.file);
+        result.map_err(failure)
     }
 
     fn carry_out<T: Default>(
@@ -205,9 +201,9 @@ impl Session {
         run: Run<'_, T>,
     ) -> Result<T, Failure> {
         let (connection, kind) = (prepared.connection, prepared.seen.kind);
-        let writes = prepared.seen.writes;
+        let (writes, is_read_only) = (prepared.seen.writes, prepared.seen.is_read_only);
         let is_lost = self.is_lost(connection);
-        let watched = Arc::clone(&self.watched);
+        let watched = Arc::clone(&self.client.watched);
         let mut run = || watched.for_client(|| run(&mut prepared));
         match kind {
             Kind::RollBack if is_lost => {
@@ -220,7 +216,10 @@ impl Session {
             }
             _ if is_lost => Err(Failure::turn_lost()),
             Kind::Begin if self.transaction.is_none() => {
-                let mut transaction = Transaction::default();
+                let mut transaction = Transaction {
+                    is_read_only,
+                    writes: None,
+                };
                 if writes {
                     transaction.writes = Some(self.begin_to_write(connection)?);
                 } else {
@@ -235,7 +234,7 @@ impl Session {
                     return run();
                 };
                 let result = self.commit(connection, writes);
-                if result.as_ref().is_err_and(|failure| failure.is_conflict) {
+                if result.as_ref().is_err_and(|failure| failure.is_constraint) {
                     // SQLite keeps a transaction open that breaks a foreign key. So the client's next statements must not run by themselves.
                     self.transaction = Some(Transaction::default());
                 }
@@ -282,7 +281,7 @@ impl Session {
         }
         // Some errors take the whole transaction back, and so does the replica when it needs the database.
         let failure = result.err().unwrap_or_else(Failure::turn_lost);
-        if failure.is_conflict {
+        if failure.is_constraint {
             // The client has asked for it with `OR ROLLBACK`, and goes on without a transaction, as in SQLite.
             self.transaction = None;
         }
@@ -303,7 +302,7 @@ impl Session {
         match result {
             Ok(result) => self.commit(connection, writes).map(|()| result),
             // `OR FAIL` keeps the rows before the failing one.
-            Err(failure) if failure.is_conflict => {
+            Err(failure) if failure.is_constraint => {
                 self.commit(connection, writes).and(Err(failure))
             }
             Err(failure) => {
@@ -313,31 +312,79 @@ impl Session {
         }
     }
 
-    fn begin_to_write(&self, connection: &Connection) -> Result<Writes, Failure> {
-        if self.is_stale {
+    fn begin_to_write(&mut self, connection: &Connection) -> Result<Writes, Failure> {
+        if self.freshness == Freshness::Stale {
             let text = "a request for stale reads can't write";
             return Err(Failure::new("SQLITE_READONLY", text));
         }
-        let turn = self.service.wait_for_turn()?;
-        let pages = change::begin(connection)?;
-        turn.begins(&self.connection, connection.get_interrupt_handle());
+        let turn = self.service.wait_for_turn(&self.file)?;
+        let settings = self.service.record(&self.database)?.settings;
+        self.has_written = true;
+        set_read_only(connection, false)?;
+        let pages = change::begin(connection, settings.count_max())?;
+        turn.begins(&self.client.connection, connection.get_interrupt_handle());
         Ok(Writes { turn, pages })
     }
 
     /// Ends the transaction here, and makes its changes on all replicas.
     fn commit(&self, connection: &Connection, writes: Writes) -> Result<(), Failure> {
-        let change = take(connection, self.service.frames(), writes.pages);
-        let is_own_turn = writes.turn.has_written();
-        match change? {
-            Some(_) if !is_own_turn => Err(Failure::turn_lost()),
-            Some(change) => self.service.commit(change),
-            None => Ok(()),
+        let written = take(connection, &self.file.frames, writes.pages);
+        if !writes.turn.end_writing() {
+            return Err(Failure::turn_lost());
         }
+        let (base, pages) = written?;
+        let Some(change) = self.file.compare(base, pages)? else {
+            return Ok(());
+        };
+        let receipts = Vec::from_iter(self.origin.receipt(None));
+        self.service
+            .commit(&self.database, change, self.origin.term, receipts)
+    }
+}
+
+impl Statements for Session {
+    fn execute<T: Default>(&mut self, sql: &str, run: Run<'_, T>) -> Result<T, Failure> {
+        let connection = Arc::clone(&self.client.connection);
+        let connection = lock(&connection);
+        let prepared = self.prepare_one(&connection, sql)?;
+        self.run(prepared, run)
+    }
+
+    fn execute_all(&mut self, sql: &str) -> Result<(), Failure> {
+        use rusqlite::fallible_iterator::FallibleIterator;
+        let client = self.client.clone();
+        let connection = lock(&client.connection);
+        let mut batch = Batch::new(&connection, sql);
+        let mut next = || client.watched.prepare_next(&connection, || batch.next());
+        while let Some(prepared) = self.prepare(&connection, &mut next)? {
+            self.run(prepared, &mut |prepared| {
+                let mut rows = prepared.statement.raw_query();
+                while rows.next()?.is_some() {}
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn describe<T>(&mut self, sql: &str, look: fn(&Statement<'_>) -> T) -> Result<T, Failure> {
+        let connection = lock(&self.client.connection);
+        Ok(look(&self.prepare_one(&connection, sql)?.statement))
+    }
+
+    fn is_autocommit(&self) -> bool {
+        self.transaction.is_none()
+    }
+
+    fn stream(&mut self) -> &mut Stream {
+        &mut self.stream
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
         self.give_up();
+        if !self.has_written && self.client.watched.is_usual_at(self.file.schema_version()) {
+            self.file.pool.put(self.client.clone(), Role::Reader);
+        }
     }
 }

@@ -5,9 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use apps_group::ReplicaOptions;
+use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
-use axum::http::header::AUTHORIZATION;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -16,22 +16,32 @@ use tower::ServiceExt;
 
 use crate::address::free_address;
 use crate::failure::Failure;
-use crate::http::pages;
+use crate::files::database;
+use crate::files::open::OpenFile;
+use crate::http::{Site, SiteOptions};
 use crate::service::Service;
-use crate::state::machine::Command;
-use crate::state::staged::Progress;
+use crate::state::catalog::DEFAULT;
+use crate::state::command::Command;
+use crate::state::tests::small;
 use crate::statements::change::{begin, take};
-use crate::statements::session::Session;
+use crate::statements::client::Client;
+use crate::statements::hrana::Statements;
+use crate::statements::session::{Freshness, Session};
 
 /// A group of one replica. It has the table `t (x)`.
 pub struct Database {
     pub service: Arc<Service>,
+    pub pages: Router,
     pub runtime: Runtime,
     _dir: TempDir,
 }
 
 impl Database {
     pub fn new() -> Self {
+        Self::with(SiteOptions::default())
+    }
+
+    pub fn with(site: SiteOptions) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let runtime = Runtime::new().expect("it starts");
         let options = ReplicaOptions {
@@ -43,9 +53,11 @@ impl Database {
             no_heal: false,
             with_parent: false,
         };
-        let started = runtime.block_on(async { Service::start(&options, 0) });
+        let started = runtime.block_on(async { Service::start(&options) });
+        let service = started.expect("it starts");
         let database = Self {
-            service: started.expect("it starts"),
+            pages: runtime.block_on(async { Site::new(Arc::clone(&service), site).pages() }),
+            service,
             runtime,
             _dir: dir,
         };
@@ -56,7 +68,34 @@ impl Database {
     }
 
     pub fn session(&self) -> Session {
-        Session::new(Arc::clone(&self.service), false).expect("it opens")
+        self.session_with(Freshness::Unknown)
+    }
+
+    fn session_with(&self, freshness: Freshness) -> Session {
+        Session::new(Arc::clone(&self.service), self.default(), freshness).expect("it opens")
+    }
+
+    pub fn default(&self) -> Arc<database::Database> {
+        self.service.find(DEFAULT).expect("it is there").0
+    }
+
+    pub fn file(&self) -> Arc<OpenFile> {
+        self.default().open_verified().expect("it is whole")
+    }
+
+    pub fn client(&self) -> Client {
+        Client::open(&self.file().stored.path, 0).expect("it opens")
+    }
+
+    /// Returns the command for what a statement would change.
+    pub fn command(&self, sql: &str) -> Command {
+        let (client, file) = (self.client(), self.file());
+        let client = client.connection.lock().expect("it is ours");
+        let before = begin(&client, 100).expect("nobody else writes");
+        client.execute_batch(sql).expect(sql);
+        let (base, pages) = take(&client, &file.frames, before).expect("it is taken");
+        let change = file.compare(base, pages).expect("it is whole");
+        small(change.expect("something has changed")).into()
     }
 
     pub fn rows(&self) -> Vec<i64> {
@@ -66,10 +105,17 @@ impl Database {
     /// Returns the status and the body of the answer.
     pub fn send(&self, method: &str, path: &str, body: impl Into<Body>) -> (u16, Bytes) {
         let request = Request::builder().method(method).uri(path);
-        let request = request.body(body.into()).expect("it is a request");
+        self.answer(request.body(body.into()).expect("it is a request"))
+    }
+
+    pub fn answer(&self, request: Request) -> (u16, Bytes) {
         self.runtime.block_on(async {
-            let pages = pages(Arc::clone(&self.service), None);
-            let answer = pages.oneshot(request).await.expect("there is an answer");
+            let answer = self
+                .pages
+                .clone()
+                .oneshot(request)
+                .await
+                .expect("there is an answer");
             let status = answer.status().as_u16();
             let body = to_bytes(answer.into_body(), usize::MAX).await;
             (status, body.expect("it is whole"))
@@ -78,7 +124,12 @@ impl Database {
 
     /// Sends statements in one call, and returns the result or the error of each.
     pub fn call(&self, statements: &[&str]) -> Vec<Value> {
-        let (_, answer) = self.send("POST", "/v2/pipeline", pipeline(statements));
+        self.call_at("", statements)
+    }
+
+    pub fn call_at(&self, path: &str, statements: &[&str]) -> Vec<Value> {
+        let path = format!("{path}/v2/pipeline");
+        let (_, answer) = self.send("POST", &path, pipeline(statements));
         let answer: Value = serde_json::from_slice(&answer).expect("it is JSON");
         let results = answer["results"].as_array().expect("it has results");
         let inner = |it: &Value| it.get("error").unwrap_or(&it["response"]["result"]).clone();
@@ -183,29 +234,11 @@ fn a_statement_without_a_transaction_is_one() {
 #[test]
 fn a_request_for_stale_reads_writes_nothing() {
     let database = Database::new();
-    let mut client = Session::new(Arc::clone(&database.service), true).expect("it opens");
+    let mut client = database.session_with(Freshness::Stale);
     assert_eq!(ask(&mut client, "SELECT count(*) FROM t"), Ok(vec![0]));
     let written = code(&mut client, "INSERT INTO t VALUES (1)");
     assert_eq!(written, Some("SQLITE_READONLY"));
     assert!(database.rows().is_empty());
-}
-
-#[test]
-fn without_the_token_nobody_gets_data() {
-    let database = Database::new();
-    let status = |path: &str, token: &str| {
-        let request = Request::get(path).header(AUTHORIZATION, format!("Bearer {token}"));
-        let request = request.body(Body::empty()).expect("it is a request");
-        database.runtime.block_on(async {
-            let pages = pages(Arc::clone(&database.service), Some("secret".into()));
-            let answer = pages.oneshot(request).await;
-            answer.expect("there is an answer").status().as_u16()
-        })
-    };
-    for path in ["/file", "/metrics"] {
-        assert_eq!([status(path, "secret"), status(path, "guess")], [200, 401]);
-    }
-    assert_eq!([status("/health", "guess"), status("/v2", "")], [200, 200]);
 }
 
 #[test]
@@ -253,36 +286,35 @@ fn a_transaction_sees_the_schema_that_others_have_made_before_its_first_read() {
 fn a_committed_table_is_found_before_the_replica_has_applied_it() {
     let database = Database::new();
     let service = &database.service;
-    let (client, _) = service.open().expect("it opens");
-    let before = begin(&client).expect("nobody else writes");
-    client.execute_batch("CREATE TABLE n (x)").expect("it runs");
-    let change = take(&client, service.frames(), before).expect("it is taken");
-    let change = change.expect("something has changed");
-    let command = Command::Change {
-        base: change.base,
-        checksum: change.checksum,
-        staged: Progress::default(),
-        pages: change.pages,
-    };
+    // A leader passes one read barrier before its first call.
+    database.call(&["SELECT 1"]);
+    let command = database.command("CREATE TABLE n (x)");
     // This lock keeps the replica from applying.
-    let lock = Connection::open(service.directory.join("database.sqlite")).expect("it opens");
+    let lock = Connection::open(&database.file().stored.path).expect("it opens");
     lock.execute_batch("BEGIN IMMEDIATE").expect("it locks");
     let _proposed = service.replica.propose(command.to_bytes());
     while service.replica.status().committed <= service.replica.status().applied {
         thread::yield_now();
     }
-    let (mut reader, describer) = (database.session(), database.session());
+    let (mut reader, mut describer) = (database.session(), database.session());
     let (answers, answered) = mpsc::channel();
     thread::scope(|scope| {
         let sql = "SELECT x FROM n";
         scope.spawn(|| answers.send(ask(&mut reader, sql).map(drop)));
         scope.spawn(|| answers.send(describer.describe(sql, |_| ())));
+        scope.spawn(|| {
+            let code = database.call(&[sql])[0]["code"].clone();
+            answers.send(code.is_null().then_some(()).ok_or_else(Failure::turn_lost))
+        });
         // An answer that comes before the lock ends is a wrong one.
         let early = answered.recv_timeout(Duration::from_millis(300));
         drop(lock);
         assert!(early.is_err(), "{early:?}");
     });
-    assert_eq!(Vec::from_iter(answered.try_iter()), [Ok(()), Ok(())]);
+    assert_eq!(
+        Vec::from_iter(answered.try_iter()),
+        [Ok(()), Ok(()), Ok(())]
+    );
 }
 
 #[test]

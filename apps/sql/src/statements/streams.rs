@@ -29,7 +29,7 @@ struct Waiting {
 }
 
 impl Streams {
-    /// Creates a place for at most `count_max` sessions.
+    /// Creates a place for at most `count_max` sessions, and half as many of one database.
     pub fn new(count_max: usize) -> Self {
         Self {
             count_max,
@@ -59,9 +59,11 @@ impl Streams {
     /// Returns the session with this baton. Each counts once.
     ///
     /// # Errors
-    /// If it has ended, or belongs to another replica.
-    pub fn take(&self, baton: &str) -> Result<Session, Failure> {
+    /// If it has ended, or belongs to another replica or database.
+    pub fn take(&self, baton: &str, database: u64) -> Result<Session, Failure> {
         let waiting = lock(&self.waiting).remove(baton);
+        // The caller's token was checked for this database only.
+        let waiting = waiting.filter(|it| it.session.database.id == database);
         let waiting = waiting.ok_or_else(|| {
             let text = "the stream has ended, as its client was away for too long, too many were open, or another replica leads now; \
                         what it had not committed was taken back";
@@ -71,7 +73,8 @@ impl Streams {
     }
 
     /// Keeps a session, and returns its next baton. A session that is like a new one, or has no caller, is not kept.
-    pub fn put(&self, session: Session) -> Option<String> {
+    pub fn put(&self, mut session: Session) -> Option<String> {
+        session.end_call();
         if session.has_caller_left() || session.is_like_new() {
             return None;
         }
@@ -79,7 +82,11 @@ impl Streams {
         let since = Instant::now();
         let mut waiting = lock(&self.waiting);
         // Without room, the session ends. Its client still gets a baton, or it would send the rest of its transaction to a new session.
-        if waiting.len() < self.count_max {
+        // One database never takes more places than it leaves to the others.
+        let own = waiting
+            .values()
+            .filter(|it| it.session.database.id == session.database.id);
+        if own.count() < self.count_max - waiting.len() {
             waiting.insert(baton.clone(), Waiting { session, since });
         }
         Some(baton)

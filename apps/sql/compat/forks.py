@@ -1,0 +1,121 @@
+"""Writers on 100 databases, and forks, while leaders die: forks.py [KILLS]. No call may fail, and none is tried twice.
+
+The clients ask the replicas that don't lead, because a call to a replica that dies is lost with its connection.
+"""
+
+import collections
+import itertools
+import os
+import random
+import signal
+import sys
+import threading
+import time
+
+from clients import Connection, Database, leader_among, until
+
+KILLS = int(sys.argv[1]) if len(sys.argv) > 1 else 20
+NAMES = [f"customer-{number}" for number in range(100)]
+WRITERS = 16
+
+
+class Clients:
+    def __init__(self, ports):
+        self.ports, self.calls = ports, collections.Counter()
+        self.changed = threading.Condition()
+        self.rows = {name: {} for name in NAMES}
+        self.forks, self.numbers, self.is_over = {}, itertools.count(), False
+        self.longest = 0
+        works = [self.write] * WRITERS + [self.fork]
+        self.threads = [threading.Thread(target=self.repeat, args=[work], daemon=True) for work in works]
+
+    def avoid(self, port, ports):
+        """Returns when no call is on its way to this port."""
+        with self.changed:
+            self.ports = [other for other in ports if other != port]
+            self.changed.wait_for(lambda: self.calls[port] == 0)
+
+    def repeat(self, work):
+        while not self.is_over:
+            with self.changed:
+                port = random.choice(self.ports)
+                self.calls[port] += 1
+            try:
+                begun, connection = time.monotonic(), Connection(port)
+                work(connection, random.choice(NAMES))
+                connection.http.close()
+                self.longest = max(self.longest, time.monotonic() - begun)
+            finally:
+                with self.changed:
+                    self.calls[port] -= 1
+                    self.changed.notify_all()
+
+    def write(self, connection, name):
+        """No key refuses a second row. The answer has the row's id, so it must be that of the attempt that was committed."""
+        numbers = [next(self.numbers) for _ in range(random.choice([1, 2]))]
+        inserts = [f"INSERT INTO t VALUES (abs(random()), {number}) RETURNING id" for number in numbers]
+        answers = connection.execute(name, *inserts) if len(inserts) == 1 else connection.execute(name, "BEGIN", *inserts, "COMMIT")[1:-1]
+        self.rows[name].update({str(number): rows[0][0] for number, rows in zip(numbers, answers)})
+
+    def fork(self, connection, name):
+        fork, before = f"fork-{next(self.numbers)}", dict(self.rows[name])
+        connection.manage(f"{name}/fork/{fork}")
+        self.forks[fork] = (name, before, next(self.numbers))
+        if random.random() < 0.5:
+            gone = random.choice(list(self.forks))
+            connection.send("DELETE", f"/v1/namespaces/{gone}")
+            del self.forks[gone]
+        time.sleep(0.05)
+
+
+def rows_of(connection, name):
+    rows = connection.execute(name, "SELECT number, id FROM t")[0]
+    assert len(dict(rows)) == len(rows), f"{name} has a row twice"
+    return dict(rows)
+
+
+def check(three, clients):
+    connections = [Connection(port) for port in three.ports()]
+    for name in NAMES:
+        assert rows_of(connections[0], name) == clients.rows[name], f"{name} has other rows than were acknowledged"
+    for fork, (name, before, first_later) in clients.forks.items():
+        rows = rows_of(connections[0], fork)
+        assert before.items() <= rows.items() <= clients.rows[name].items(), f"{fork} lacks rows, or has foreign ones"
+        assert all(int(number) < first_later for number in rows), f"{fork} has rows that were written after it"
+    assert connections[0].metric("sql_databases") == 1 + len(NAMES) + len(clients.forks)
+    for name in [*NAMES, *clients.forks]:
+        assert len({it.send("GET", f"/dev/{name}/file") for it in connections}) == 1, f"the files of {name} differ"
+
+
+def main():
+    with Database(11680) as three:
+        ports = three.ports()
+        connection = Connection(leader_among(ports))
+        for name in NAMES:
+            connection.manage(f"{name}/create")
+            connection.execute(name, "CREATE TABLE t (id INTEGER PRIMARY KEY, number)")
+        clients = Clients(ports)
+        for thread in clients.threads:
+            thread.start()
+        for kill in range(KILLS):
+            leader = leader_among(ports)
+            replica = ports.index(leader) + 1
+            clients.avoid(leader, ports)
+            time.sleep(random.uniform(0.2, 0.6))
+            if kill % 4 == 3:
+                # This one hangs first, and closes no connection.
+                os.kill(three.processes[replica], signal.SIGSTOP)
+                leader_among(clients.ports)
+            three.kill(replica)
+            until(lambda: Connection(leader).send("GET", "/file"))
+            assert all(thread.is_alive() for thread in clients.threads), "a call has failed"
+        clients.is_over = True
+        for thread in clients.threads:
+            thread.join()
+        check(three, clients)
+        count = sum(map(len, clients.rows.values()))
+        print(f"{KILLS} leaders died: {count} rows and {len(clients.forks)} forks are right on all replicas, and no call failed")
+        print(f"the longest call took {clients.longest:.2f} s")
+
+
+main()

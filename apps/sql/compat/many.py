@@ -1,0 +1,134 @@
+"""A database for each of many customers: many.py [COUNT]. With the full 10,000, creation, memory and restart must meet their bars."""
+
+import concurrent.futures
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+import time
+
+from clients import Connection, figures, leader_among, start_load, until
+
+sys.path.append("compat")
+from figures import show
+from three import PROFILE, address, serve
+
+COUNT = int(sys.argv[1]) if len(sys.argv) > 1 else 10_000
+PORT = 11660
+NAMES = [f"customer-{number}" for number in range(COUNT)]
+SCHEMA = ["CREATE TABLE events (id INTEGER PRIMARY KEY, value, text)", "CREATE INDEX by_value ON events (value)", "CREATE TABLE owner (name)"]
+INSERT, SELECT = "INSERT INTO events (value, text) VALUES (?, hex(randomblob(50)))", "SELECT count(*) FROM events WHERE value = ?"
+missed = []
+
+
+def report(text, is_met):
+    print(text, flush=True)
+    if not is_met:
+        missed.append(text)
+
+
+def for_all(port, work, clients=16):
+    def part(names):
+        connection = Connection(port)
+        return [work(connection, name) for name in names]
+
+    with concurrent.futures.ThreadPoolExecutor(clients) as pool:
+        return list(pool.map(part, [NAMES[first::clients] for first in range(clients)]))
+
+
+def create(port):
+    def one(connection, name):
+        connection.manage(f"{name}/create")
+        connection.execute(name, "BEGIN", *SCHEMA, f"INSERT INTO owner VALUES ('{name}')", "COMMIT")
+
+    begun = time.monotonic()
+    for_all(port, one)
+    seconds = time.monotonic() - begun
+    report(f"{COUNT} databases were created, each with its tables, in {seconds:.0f} s", seconds < 600)
+
+
+def keep_busy(port, replicas):
+    busy = NAMES[:500]
+    loads = [start_load(port, sql, busy, clients=len(busy), seconds=COUNT / 500) for sql in [INSERT, SELECT]]
+    inserts, selects = map(figures, loads)
+    peak = lambda process: int(re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{process.pid}/status").read_text())[1]) >> 10
+    most = max(map(peak, replicas.values()))
+    rates = f"{inserts['rate']:,.0f} inserts and {selects['rate']:,.0f} selects a second"
+    report(f"{len(busy)} are busy, with {rates}: at most {most} MiB in a process", most <= 1024)
+
+
+def open_idle(port):
+    """The first pass verifies each file. By the second, it is closed again."""
+    connection, times = Connection(port), ([], [])
+    for name in NAMES[-1500:] * 2:
+        for part in times:
+            begun = time.perf_counter()
+            connection.execute(name, "SELECT name FROM owner")
+            part.append(1000 * (time.perf_counter() - begun))
+    closed, opened = (sorted(part[len(part) // 2 :])[len(part) // 4] for part in times)
+    print(f"a read takes {closed:.2f} ms if its database is closed, and {opened:.2f} ms if it is open")
+
+
+def read_beside_a_writer(port, clients):
+    read = lambda: figures(start_load(port, SELECT, [NAMES[-1]], seconds=COUNT / 5000, pause="1ms"))["p99_ms"] * 1000
+    rounds = []
+    for _ in range(5):
+        before = read()
+        writer = start_load(port, INSERT, [NAMES[0]], clients=clients, seconds=COUNT / 5000 + 0.2)
+        rounds.append((read(), before))
+        figures(writer)
+    show(f"the slowest hundredth of a neighbour's reads, in microseconds, with {clients} writing", "beside them", "before", rounds)
+
+
+def restart(directory, replicas):
+    for process in replicas.values():
+        process.kill()
+        process.wait()
+    begun = time.monotonic()
+    replicas.update({replica: serve("sql", PORT, directory, replica, [1, 2, 3]) for replica in replicas})
+    for replica in replicas:
+        until(lambda: Connection(PORT + replica).execute(NAMES[COUNT // 2], "INSERT INTO events (value) VALUES (0)"))
+        until(lambda: Connection(PORT + replica).send("GET", f"/dev/{NAMES[0]}/file"))
+    seconds = time.monotonic() - begun
+    report(f"all three were killed, and each answered again after {seconds:.1f} s", seconds <= 10)
+
+
+def add_member(directory, replicas):
+    begun = time.monotonic()
+    replicas[4] = serve("sql", PORT, directory, 4, [1, 2, 4], "--join")
+    subprocess.run([f"target/{PROFILE}/sql", "replace", "3", address(PORT, 4), "--at", address(PORT, 1).partition("=")[2]], check=True)
+    Connection(PORT + 4).send("GET", "/file")
+    seconds = time.monotonic() - begun
+    theirs = for_all(PORT + 1, lambda connection, name: hash(connection.send("GET", f"/dev/{name}/file")), 4)
+    # Alone, it can't fetch what it lacks.
+    for replica in [1, 2, 3]:
+        replicas[replica].kill()
+    assert len(list(pathlib.Path(directory, "4", "databases").glob("customer-*.sqlite"))) == COUNT
+    replicas[1].wait()
+    replicas[1] = serve("sql", PORT, directory, 1, [1, 2, 3])
+    leader_among([PORT + 1, PORT + 4])
+    assert theirs == for_all(PORT + 4, lambda connection, name: hash(connection.send("GET", f"/dev/{name}/file")), 4), "the files differ"
+    print(f"a new member had all of them after {seconds:.0f} s")
+
+
+def main():
+    with tempfile.TemporaryDirectory(prefix="sql-") as directory:
+        replicas = {replica: serve("sql", PORT, directory, replica, [1, 2, 3]) for replica in [1, 2, 3]}
+        leader = lambda: leader_among([PORT + replica for replica in replicas])
+        try:
+            create(leader())
+            open_idle(leader())
+            keep_busy(leader(), replicas)
+            for clients in [1, 64]:
+                read_beside_a_writer(leader(), clients)
+            restart(directory, replicas)
+            add_member(directory, replicas)
+        finally:
+            for process in replicas.values():
+                process.kill()
+                process.wait()
+    assert COUNT < 10_000 or not missed, missed
+
+
+main()

@@ -1,0 +1,70 @@
+//! A copy of a database that is made while its clients go on writing.
+//!
+//! First the file is copied as it is. Then the pages are copied that have changed meanwhile, until few are left. The leader does this before
+//! it proposes a fork, so only the last few pages hold up its state machine.
+
+use std::mem;
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::files::new_file::NewFile;
+use crate::files::open::{ChangedPages, OpenFile};
+use crate::files::pages::PagesError;
+use crate::files::turns::lock;
+use crate::files::view::View;
+
+/// So many pages are copied in a few milliseconds.
+const FEW: usize = 256;
+/// The most attempts to come near a database that changes quickly.
+const ROUNDS_MAX: usize = 10;
+
+/// A copy that lacks only the newest changes.
+pub struct RunningCopy {
+    source: Arc<OpenFile>,
+    changed: Arc<ChangedPages>,
+    file: NewFile,
+}
+
+impl RunningCopy {
+    /// Copies a database into a new file in a replica's directory.
+    ///
+    /// # Errors
+    /// Those of the disk and of SQLite.
+    pub fn new(source: Arc<OpenFile>, directory: &Path) -> Result<Self, PagesError> {
+        let mut copy = Self {
+            changed: source.watch_changes()?,
+            file: NewFile::create(directory)?,
+            source,
+        };
+        copy.file.copy_from(&copy.source.plain)?;
+        for _ in 0..ROUNDS_MAX {
+            if lock(&copy.changed).len() <= FEW {
+                break;
+            }
+            copy.catch_up()?;
+        }
+        Ok(copy)
+    }
+
+    /// Returns a file that equals the database as it is now.
+    ///
+    /// # Errors
+    /// Those of the disk and of SQLite.
+    pub fn finish(mut self) -> Result<NewFile, PagesError> {
+        self.catch_up()?;
+        Ok(self.file)
+    }
+
+    fn catch_up(&mut self) -> Result<(), PagesError> {
+        let (changed, view) = self.source.between_changes(|| {
+            let changed = mem::take(&mut *lock(&self.changed));
+            (changed, View::open(Arc::clone(&self.source)))
+        });
+        let view = view?;
+        for number in changed.range(..=view.count) {
+            self.file.write(&view.page(*number)?)?;
+        }
+        (self.file.stamp, self.file.count) = (view.stamp, view.count);
+        Ok(())
+    }
+}

@@ -1,0 +1,72 @@
+//! Who may call what. The operator's token opens everything, and a database's own token only that database.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use axum::middleware::Next;
+use axum::response::Response;
+use sha2::{Digest, Sha256};
+
+use crate::failure::Failure;
+use crate::files::database::Database;
+use crate::http::Site;
+use crate::http::names::Name;
+
+/// Returns the form in which a token is kept. To compare hashes takes the same time for all wrong tokens.
+pub fn hash(token: &str) -> [u8; 32] {
+    Sha256::digest(token).into()
+}
+
+/// Lets only the operator through.
+pub async fn for_operator(
+    State(site): State<Arc<Site>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Failure> {
+    let token = site.options.token.as_deref().map(hash);
+    if token.is_some() && token != given(request.headers()) {
+        let text = "this call needs the token of `--token-file`, in the header `Authorization: Bearer TOKEN`";
+        return Err(Failure::new("AUTH_REJECTED", text));
+    }
+    Ok(next.run(request).await)
+}
+
+/// Gives a call its [`Database`], if its token opens that.
+pub async fn for_database(
+    State(site): State<Arc<Site>>,
+    Extension(Name(name)): Extension<Name>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Failure> {
+    let given = given(request.headers());
+    let database = match open(&site, &name, given) {
+        Ok(database) => database,
+        Err(_) => {
+            // The database or its token may be newer than this replica's state.
+            site.service.barrier().await?;
+            open(&site, &name, given)?
+        }
+    };
+    request.extensions_mut().insert(database);
+    Ok(next.run(request).await)
+}
+
+/// A stranger doesn't learn which names there are.
+fn open(site: &Site, name: &str, given: Option<[u8; 32]>) -> Result<Arc<Database>, Failure> {
+    let found = site.service.find(name);
+    let own = found.as_ref().and_then(|(_, it)| it.settings.token);
+    let tokens = [own, site.options.token.as_deref().map(hash)];
+    if tokens != [None, None] && !(given.is_some() && tokens.contains(&given)) {
+        let text = "this database needs its token, as `authToken`";
+        return Err(Failure::new("AUTH_REJECTED", text));
+    }
+    Ok(found.ok_or_else(|| Failure::missing(name))?.0)
+}
+
+fn given(headers: &HeaderMap) -> Option<[u8; 32]> {
+    let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
+    header.strip_prefix("Bearer ").map(hash)
+}

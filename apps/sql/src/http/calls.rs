@@ -1,0 +1,145 @@
+//! The calls with statements.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::Extension;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use serde::de::DeserializeOwned;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::failure::Failure;
+use crate::files::database::Database;
+use crate::http::Site;
+use crate::statements::call::{Call, Origin, Requests, Way};
+use crate::statements::hrana::Statements;
+use crate::statements::session::{Freshness, Session};
+use crate::statements::writer;
+
+/// A read that takes longer no longer counts among the readers, so that it holds up no other.
+const QUICK: Duration = Duration::from_millis(10);
+/// A call waits so long for the repair of its database, and looks so often. A small one is whole again by then.
+const REPAIR: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(20));
+
+/// Answers many requests at once. A call without an [`Origin`] is one for stale reads.
+pub async fn pipeline(
+    State(site): State<Arc<Site>>,
+    Extension(database): Extension<Arc<Database>>,
+    origin: Option<Extension<Origin>>,
+    body: Bytes,
+) -> Result<Response, Failure> {
+    let requests = Requests::Pipeline(parse(&body)?);
+    answer(&site, &database, origin.map(|it| it.0), requests).await
+}
+
+/// Answers one batch in many lines.
+pub async fn cursor(
+    State(site): State<Arc<Site>>,
+    Extension(database): Extension<Arc<Database>>,
+    origin: Option<Extension<Origin>>,
+    body: Bytes,
+) -> Result<Response, Failure> {
+    let requests = Requests::Cursor(parse(&body)?);
+    answer(&site, &database, origin.map(|it| it.0), requests).await
+}
+
+/// Reads the body of a request.
+///
+/// # Errors
+/// If it is no such JSON.
+pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+    let unreadable = |error| Failure::invalid(format!("the request can't be read: {error}"));
+    serde_json::from_slice(body).map_err(unreadable)
+}
+
+/// Returns the answer to a call that has succeeded.
+pub fn json(body: Bytes) -> Response {
+    ([(CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+async fn answer(
+    site: &Arc<Site>,
+    database: &Arc<Database>,
+    origin: Option<Origin>,
+    requests: Requests,
+) -> Result<Response, Failure> {
+    // This future is dropped when the client hangs up, and a thread may go on. The thread notices that `waiting` is gone.
+    let waiting = Arc::new(());
+    let call = Arc::new(Call {
+        requests,
+        caller: Arc::downgrade(&waiting),
+        origin: origin.unwrap_or_default(),
+    });
+    let begun = Instant::now();
+    loop {
+        match attempt(site, database, &call, origin.is_none()).await {
+            Err(failure) if failure.code == "DATABASE_DAMAGED" && begun.elapsed() < REPAIR.0 => {
+                sleep(REPAIR.1).await;
+            }
+            outcome => return outcome.map(json),
+        }
+    }
+}
+
+async fn attempt(
+    site: &Arc<Site>,
+    database: &Arc<Database>,
+    call: &Arc<Call>,
+    is_stale: bool,
+) -> Result<Bytes, Failure> {
+    let way = call.requests.way();
+    if way == Way::Writer
+        && !is_stale
+        && let Some(answer) = writer::write(&site.service, database, Arc::clone(call)).await?
+    {
+        return Ok(answer);
+    }
+    // A stream that goes on has its own freshness.
+    if !is_stale && call.requests.baton().is_none() {
+        site.service.barrier().await?;
+    }
+    let freshness = if is_stale {
+        Freshness::Stale
+    } else {
+        Freshness::CaughtUp
+    };
+    let reader = match way {
+        Way::Reader => database.traffic.readers.acquire().await.ok(),
+        _ => None,
+    };
+    // A stream that goes on must not wait behind those who wait for its transaction.
+    let thread = match call.requests.baton() {
+        None => Some(database.traffic.wait_for_thread().await),
+        Some(_) => None,
+    };
+    let (site, database, call) = (Arc::clone(site), Arc::clone(database), Arc::clone(call));
+    let mut running = spawn_blocking(move || {
+        let _thread = thread;
+        in_session(&site, database, &call, freshness)
+    });
+    if let Ok(ended) = timeout(QUICK, &mut running).await {
+        return ended?;
+    }
+    drop(reader);
+    running.await?
+}
+
+fn in_session(
+    site: &Site,
+    database: Arc<Database>,
+    call: &Call,
+    freshness: Freshness,
+) -> Result<Bytes, Failure> {
+    let mut session = match call.requests.baton() {
+        Some(baton) => site.streams.take(baton, database.id),
+        None => Session::new(Arc::clone(&site.service), database, freshness),
+    }?;
+    session.begin_call(call.caller.clone(), call.origin)?;
+    let results = call.requests.carry_out(&mut session);
+    let session = (!session.stream().is_closed).then_some(session);
+    Ok(results.into_bytes(session.and_then(|it| site.streams.put(it))))
+}

@@ -1,0 +1,199 @@
+//! The calls that manage databases. They have the paths of libSQL's server, which calls a database a *namespace*.
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::{Extension, Json};
+use bytesize::ByteSize;
+use serde::{Deserialize, Deserializer, Serialize};
+use tokio::task::spawn_blocking;
+
+use crate::failure::Failure;
+use crate::files::directory::free_bytes;
+use crate::files::turns::lock;
+use crate::http::calls::parse;
+use crate::http::{Site, access, names};
+use crate::service::Service;
+use crate::state::catalog::{NewSettings, Record};
+use crate::state::command::{Action, Command};
+use crate::statements::call::Origin;
+use crate::statements::statistics::Slow;
+
+/// A shorter token could be guessed.
+const TOKEN_BYTES_MIN: usize = 16;
+/// The room that a fork leaves on the leader's disk, for the log.
+const SPARE_BYTES: u64 = 256 << 20;
+
+/// New settings. One that is `null` gets its default. Unknown ones are refused, because they might be meant to protect the database.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Config {
+    #[serde(deserialize_with = "given")]
+    max_db_size: Option<Option<ByteSize>>,
+    #[serde(deserialize_with = "given")]
+    statement_timeout_ms: Option<Option<u32>>,
+    #[serde(deserialize_with = "given")]
+    token: Option<Option<String>>,
+}
+
+fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(from).map(Some)
+}
+
+/// What this replica knows of a database.
+#[derive(Serialize)]
+pub struct Description {
+    /// Its name.
+    pub name: String,
+    /// Its size.
+    pub bytes: u64,
+    max_db_size: Option<u64>,
+    statement_timeout_ms: u64,
+    has_token: bool,
+    /// The statements that have run on this replica since its start.
+    pub statements: u64,
+    /// The slowest of them.
+    pub slowest: Vec<Slow>,
+    /// What is wrong with its file here, until that is repaired.
+    pub damage: Option<String>,
+}
+
+/// Describes all databases, by their names.
+pub fn describe_all(service: &Service) -> Vec<Description> {
+    let records = lock(&service.state.catalog).databases.clone();
+    let describe = |(name, record)| describe(service, name, &record);
+    records.into_iter().filter_map(describe).collect()
+}
+
+fn describe(service: &Service, name: String, record: &Record) -> Option<Description> {
+    let database = service.state.databases.get(record.id)?;
+    let (statistics, settings) = (&database.traffic.statistics, record.settings);
+    Some(Description {
+        name,
+        bytes: record.bytes(),
+        max_db_size: settings.bytes_max,
+        statement_timeout_ms: settings.statement_max().as_millis() as u64,
+        has_token: settings.token.is_some(),
+        statements: statistics.count(),
+        slowest: statistics.slowest(),
+        damage: database.stored().damage().map(str::to_owned),
+    })
+}
+
+/// The answer with all databases.
+#[derive(Serialize)]
+pub struct List {
+    namespaces: Vec<Description>,
+}
+
+/// Lists all databases.
+pub async fn list(State(site): State<Arc<Site>>) -> Result<Json<List>, Failure> {
+    site.service.barrier().await?;
+    let namespaces = spawn_blocking(move || describe_all(&site.service)).await?;
+    Ok(Json(List { namespaces }))
+}
+
+/// Describes one database.
+pub async fn show(
+    State(site): State<Arc<Site>>,
+    Path(name): Path<String>,
+) -> Result<Json<Description>, Failure> {
+    names::check(&name)?;
+    site.service.barrier().await?;
+    let found = site.service.find(&name);
+    let described = found.and_then(|(_, record)| describe(&site.service, name.clone(), &record));
+    described.map(Json).ok_or_else(|| Failure::missing(&name))
+}
+
+/// Creates an empty database.
+pub async fn create(
+    State(site): State<Arc<Site>>,
+    Extension(origin): Extension<Origin>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<(), Failure> {
+    names::check(&name)?;
+    let action = Action::Create(name, settings(&site, &body)?);
+    spawn_blocking(move || carry_out(&site.service, action, origin)).await?
+}
+
+/// Changes the settings that the body names.
+pub async fn configure(
+    State(site): State<Arc<Site>>,
+    Extension(origin): Extension<Origin>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<(), Failure> {
+    names::check(&name)?;
+    let action = Action::Configure(name, settings(&site, &body)?);
+    spawn_blocking(move || carry_out(&site.service, action, origin)).await?
+}
+
+/// Deletes a database.
+pub async fn remove(
+    State(site): State<Arc<Site>>,
+    Extension(origin): Extension<Origin>,
+    Path(name): Path<String>,
+) -> Result<(), Failure> {
+    names::check(&name)?;
+    spawn_blocking(move || carry_out(&site.service, Action::Delete(name), origin)).await?
+}
+
+/// Copies a database as it is at one moment of this call.
+pub async fn fork(
+    State(site): State<Arc<Site>>,
+    Extension(origin): Extension<Origin>,
+    Path((name, to)): Path<(String, String)>,
+    body: Bytes,
+) -> Result<(), Failure> {
+    names::check(&name).and(names::check(&to))?;
+    let settings = settings(&site, &body)?;
+    site.service.barrier().await?;
+    let (source, record) = site
+        .service
+        .find(&name)
+        .ok_or_else(|| Failure::missing(&name))?;
+    if site.service.find(&to).is_some() {
+        return Err(Failure::exists(&to));
+    }
+    if free_bytes(site.service.state.databases.directory())? < record.bytes() + SPARE_BYTES {
+        let text = "the leader's disk has no room for a copy of the database";
+        return Err(Failure::new("SQLITE_FULL", text));
+    }
+    let fork = move || carry_out(&site.service, Action::Fork(name, to, settings), origin);
+    spawn_blocking(move || source.with_copy(fork)).await??
+}
+
+fn carry_out(service: &Service, action: Action, origin: Origin) -> Result<(), Failure> {
+    let receipts = Vec::from_iter(origin.receipt(Some(Bytes::new())));
+    service.carry_out(&Command { action, receipts }, origin.term)
+}
+
+fn settings(site: &Site, body: &[u8]) -> Result<NewSettings, Failure> {
+    let config: Config = match body.is_empty() {
+        true => Config::default(),
+        false => parse(body)?,
+    };
+    if let Some(Some(token)) = &config.token {
+        check_token(site, token)?;
+    }
+    if config.statement_timeout_ms == Some(Some(0)) {
+        return Err(Failure::invalid("statement_timeout_ms must be at least 1"));
+    }
+    Ok(NewSettings {
+        bytes_max: config.max_db_size.map(|it| it.map(|size| size.0)),
+        statement_ms_max: config.statement_timeout_ms,
+        token: config.token.map(|it| it.as_deref().map(access::hash)),
+    })
+}
+
+fn check_token(site: &Site, token: &str) -> Result<(), Failure> {
+    if site.options.token.is_none() {
+        let text = "start the replicas with --token-file first: without it, anybody can change a database's token";
+        return Err(Failure::invalid(text));
+    }
+    let is_fit = token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|it| it.is_ascii_graphic());
+    let text = format!("a token has at least {TOKEN_BYTES_MIN} signs of ASCII, and no space");
+    is_fit.then_some(()).ok_or_else(|| Failure::invalid(text))
+}

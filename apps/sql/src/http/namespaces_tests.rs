@@ -1,0 +1,215 @@
+//! Many databases, each with a name, limits and a token of its own.
+
+use axum::extract::Request;
+use serde_json::{Value, json};
+
+use crate::http::SiteOptions;
+use crate::statements::session_tests::{Database, pipeline};
+
+const OPERATOR: &str = "the-token-of-the-operator";
+const ADA: &str = "the-token-of-ada-only";
+
+impl Database {
+    fn manage(&self, call: &str, body: Value) -> u16 {
+        self.status(
+            &format!("POST /v1/namespaces/{call}"),
+            OPERATOR,
+            body.to_string(),
+        )
+    }
+
+    fn status(&self, call: &str, token: &str, body: String) -> u16 {
+        self.with_header(call, ("authorization", &format!("Bearer {token}")), body)
+            .0
+    }
+
+    fn with_header(&self, call: &str, (name, value): (&str, &str), body: String) -> (u16, Value) {
+        let (method, path) = call.split_once(' ').expect("it has both");
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(name, value);
+        let (status, body) = self.answer(request.body(body.into()).expect("it is a request"));
+        (status, serde_json::from_slice(&body).unwrap_or_default())
+    }
+
+    fn names(&self) -> Vec<String> {
+        let (_, list) = self.with_header("GET /v1/namespaces", ("accept", "*/*"), String::new());
+        let all = list["namespaces"].as_array().expect("it is a list").iter();
+        all.map(|it| it["name"].as_str().expect("a name").to_owned())
+            .collect()
+    }
+}
+
+fn with_login() -> Database {
+    let token = Some(OPERATOR.to_owned());
+    let database = Database::with(SiteOptions {
+        token,
+        domain: None,
+    });
+    assert_eq!(database.manage("ada/create", json!({ "token": ADA })), 200);
+    assert_eq!(database.manage("bob/create", json!({})), 200);
+    database
+}
+
+#[test]
+fn the_name_comes_from_the_path_a_header_or_the_host() {
+    let domain = Some("db.test".to_owned());
+    let database = Database::with(SiteOptions {
+        token: None,
+        domain,
+    });
+    assert_eq!(database.manage("ada/create", json!({})), 200);
+    database.call_at("/dev/ada", &["CREATE TABLE of_ada (x)"]);
+    let table = |path: &str, header| {
+        let body = pipeline(&["SELECT name FROM sqlite_schema"]);
+        let (_, answer) = database.with_header(&format!("POST {path}/v2/pipeline"), header, body);
+        let found = &answer["results"][0]["response"]["result"]["rows"][0][0]["value"];
+        found
+            .as_str()
+            .or(answer["code"].as_str())
+            .map(str::to_owned)
+    };
+    for (path, header, expected) in [
+        ("/dev/ada", ("host", "bob.db.test"), "of_ada"),
+        ("", ("x-namespace-bin", "YWRh"), "of_ada"),
+        ("", ("x-namespace", "ada"), "of_ada"),
+        ("", ("host", "Ada.db.test:8080"), "of_ada"),
+        ("", ("host", "ada.other.test"), "t"),
+        ("/dev/default", ("x-namespace", "ada"), "t"),
+        ("/dev/bob", ("host", "localhost"), "NAMESPACE_NOT_FOUND"),
+        ("", ("x-namespace", "../ada"), "REQUEST_INVALID"),
+    ] {
+        assert_eq!(
+            table(path, header).as_deref(),
+            Some(expected),
+            "{path} {header:?}"
+        );
+    }
+    assert_eq!(database.names(), ["ada", "default"]);
+}
+
+#[test]
+fn databases_are_created_copied_and_deleted() {
+    let database = Database::new();
+    database.call(&["INSERT INTO t VALUES (1)"]);
+    for (call, body, status) in [
+        ("default/fork/copy", json!({}), 200),
+        ("default/fork/copy", json!({}), 400),
+        ("nothing/fork/other", json!({}), 404),
+        ("copy/create", json!({}), 400),
+        ("a.b/create", json!({}), 400),
+        ("other/create", json!({ "jwt_key": "x" }), 400),
+        // Without a login, anybody could change it.
+        ("other/create", json!({ "token": ADA }), 400),
+        ("other/config", json!({}), 404),
+    ] {
+        assert_eq!(database.manage(call, body), status, "{call}");
+    }
+    let results = database.call_at(
+        "/dev/copy",
+        &["INSERT INTO t SELECT x + 1 FROM t RETURNING x"],
+    );
+    assert_eq!(results[0]["rows"][0][0]["value"], "2");
+    assert_eq!(database.rows(), [1]);
+    assert_eq!(database.names(), ["copy", "default"]);
+    let statuses = [(); 2].map(|()| database.send("DELETE", "/v1/namespaces/copy", ()).0);
+    assert_eq!(statuses, [200, 404]);
+    assert_eq!(database.send("GET", "/dev/copy/file", ()).0, 404);
+}
+
+#[test]
+fn a_token_opens_only_its_own_database() {
+    let database = with_login();
+    assert_eq!(database.manage("ada/fork/copy", json!({})), 200);
+    let statuses =
+        |call: &str| [OPERATOR, ADA, ""].map(|it| database.status(call, it, pipeline(&[])));
+    for (call, expected) in [
+        ("POST /dev/ada/v2/pipeline", [200, 200, 401]),
+        ("GET /dev/ada/file", [200, 200, 401]),
+        ("POST /dev/bob/v2/pipeline", [200, 401, 401]),
+        ("POST /dev/copy/v2/pipeline", [200, 401, 401]),
+        ("POST /dev/nobody/v2/pipeline", [404, 401, 401]),
+        ("GET /file", [200, 401, 401]),
+        ("GET /dev/ada/metrics", [200, 401, 401]),
+        ("GET /dev/ada/v1/namespaces", [200, 401, 401]),
+        ("GET /replica/1/databases", [404, 401, 401]),
+        ("GET /health", [200, 200, 200]),
+        ("GET /v2", [200, 200, 200]),
+    ] {
+        assert_eq!(statuses(call), expected, "{call}");
+    }
+    assert_eq!(database.manage("ada/config", json!({ "token": null })), 200);
+    assert_eq!(statuses("POST /dev/ada/v2/pipeline"), [200, 401, 401]);
+}
+
+#[test]
+fn a_stream_does_not_go_on_under_the_token_of_another_database() {
+    let database = with_login();
+    let send = |name, token, body| {
+        let (call, token) = (
+            format!("POST /dev/{name}/v2/pipeline"),
+            format!("Bearer {token}"),
+        );
+        database
+            .with_header(&call, ("authorization", &token), body)
+            .1
+    };
+    let baton = &send("bob", OPERATOR, pipeline(&["BEGIN"]))["baton"];
+    let answer = send(
+        "ada",
+        ADA,
+        json!({ "baton": baton, "requests": [] }).to_string(),
+    );
+    assert_eq!(answer["code"], "STREAM_EXPIRED");
+}
+
+#[test]
+fn a_database_stays_within_its_size() {
+    let database = Database::new();
+    assert_eq!(
+        database.manage("small/create", json!({ "max_db_size": "16 KiB" })),
+        200
+    );
+    let code = |statements: &[&str]| {
+        let results = database.call_at("/dev/small", statements);
+        results
+            .iter()
+            .find_map(|it| it["code"].as_str().map(str::to_owned))
+    };
+    let (large, full) = ("INSERT INTO t VALUES (zeroblob(9000))", Some("SQLITE_FULL"));
+    assert_eq!(code(&["CREATE TABLE t (x)", large]), None);
+    assert_eq!(code(&[large]).as_deref(), full);
+    assert_eq!(code(&["BEGIN", large]).as_deref(), full);
+    assert_eq!(code(&["UPDATE t SET x = 1 WHERE 0"]), None);
+
+    database.call(&[large, large]);
+    let (_, backup) = database.send("GET", "/file", ());
+    assert_eq!(
+        database.send("PUT", "/dev/small/file", backup.clone()).0,
+        400
+    );
+    assert_eq!(
+        database.manage("small/config", json!({ "max_db_size": null })),
+        200
+    );
+    assert_eq!(database.send("PUT", "/dev/small/file", backup).0, 204);
+    assert_eq!(code(&[large]), None);
+}
+
+#[test]
+fn the_metrics_and_the_list_show_each_database() {
+    let database = Database::new();
+    let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 900000) SELECT count(*) FROM n";
+    database.call(&["SELECT 1", slow, "SELECT 2"]);
+    let page = String::from_utf8(database.send("GET", "/metrics", ()).1.into()).expect("a text");
+    for line in [
+        "bytes{database=\"default\"} 8192\n",
+        "statements_total{database=\"default\"} 3\n",
+    ] {
+        assert!(page.contains(line), "{page}");
+    }
+    let call = "GET /v1/namespaces/default/config";
+    let (_, described) = database.with_header(call, ("accept", "*/*"), String::new());
+    assert_eq!(described["slowest"][0]["sql"], slow);
+}

@@ -1,0 +1,77 @@
+//! Long bodies, for threads that may wait.
+
+use std::io::{self, BufWriter, Read, Write};
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, Bytes};
+use futures_util::{StreamExt, stream};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// Time after which a transfer ends if the other side sends or reads nothing.
+pub const SILENCE: Duration = Duration::from_secs(60);
+/// The bytes that go out at once.
+const PART_BYTES: usize = 128 << 10;
+
+/// Returns a body that a thread writes. If that fails, the body breaks off.
+pub fn written_by(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Body {
+    let (sender, parts) = mpsc::channel(2);
+    spawn_blocking(move || {
+        let mut out = BufWriter::with_capacity(PART_BYTES, BodyWriter(sender));
+        let written = write(&mut out).and_then(|()| out.flush());
+        let (out, _) = out.into_parts();
+        written.or_else(|error| out.send(Err(error)))
+    });
+    let parts = stream::unfold(parts, async |mut parts| Some((parts.recv().await?, parts)));
+    Body::from_stream(parts)
+}
+
+struct BodyWriter(mpsc::Sender<io::Result<Bytes>>);
+
+impl BodyWriter {
+    /// SQLite's log grows for as long as a view is open. So a client that doesn't read loses its view.
+    fn send(&self, part: io::Result<Bytes>) -> io::Result<()> {
+        let sent = Handle::current().block_on(self.0.send_timeout(part, SILENCE));
+        sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+}
+
+impl Write for BodyWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.send(Ok(Bytes::copy_from_slice(bytes)))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Reads a body, on a thread of the runtime that may wait.
+pub struct BodyReader {
+    parts: BodyDataStream,
+    part: Bytes,
+}
+
+impl From<Body> for BodyReader {
+    fn from(body: Body) -> Self {
+        let (parts, part) = (body.into_data_stream(), Bytes::new());
+        Self { parts, part }
+    }
+}
+
+impl Read for BodyReader {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.part.is_empty() {
+            match Handle::current().block_on(timeout(SILENCE, self.parts.next()))? {
+                Some(part) => self.part = part.map_err(io::Error::other)?,
+                None => return Ok(0),
+            }
+        }
+        let count = out.len().min(self.part.len());
+        out[..count].copy_from_slice(&self.part.split_to(count));
+        Ok(count)
+    }
+}

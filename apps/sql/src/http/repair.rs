@@ -1,0 +1,133 @@
+//! Replicas ask each other for databases: which ones they have, and for the file of one that is damaged here.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use apps_group::Seldom;
+use axum::Json;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use little_raft::ReplicaId;
+use rand::seq::SliceRandom;
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::files::database::Database;
+use crate::files::new_file::NewFile;
+use crate::files::view::View;
+use crate::http::Site;
+use crate::http::pipes::{BodyReader, written_by};
+use crate::state::snapshot::{self, Inventory};
+
+/// Time in which another replica must begin to answer.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Time between two attempts to repair.
+const PAUSE: Duration = Duration::from_millis(500);
+static FAILURES: Seldom = Seldom::every(Duration::from_secs(60));
+
+type AnyError = Box<dyn Error + Send + Sync>;
+
+/// Begins to repair damaged databases, and to ask the recipients of snapshots what they have.
+pub fn start(site: &Arc<Site>) {
+    tokio::spawn(keep_repairing(Arc::clone(site)));
+    let (asking, runtime) = (Arc::downgrade(site), Handle::current());
+    let ask = move |recipient| {
+        let site = asking.upgrade()?;
+        runtime.block_on(async {
+            timeout(PATIENCE, ask_inventory(&site, recipient))
+                .await
+                .ok()?
+        })
+    };
+    // A replica that doesn't answer gets everything.
+    let ask = Box::new(move |recipient| ask(recipient).unwrap_or_default());
+    site.service.state.ask_inventory.get_or_init(|| ask);
+}
+
+async fn ask_inventory(site: &Site, replica: ReplicaId) -> Option<Inventory> {
+    let body = site.peers.get(replica, "databases").await.ok()?;
+    serde_json::from_slice(&to_bytes(body, usize::MAX).await.ok()?).ok()
+}
+
+/// Says which databases this replica has.
+pub async fn inventory(
+    State(site): State<Arc<Site>>,
+    Path(cluster): Path<u64>,
+) -> Result<Json<Inventory>, StatusCode> {
+    check_group(&site, cluster)?;
+    Ok(Json(snapshot::inventory(&site.service.state.databases)))
+}
+
+/// Sends a database, if this replica has it whole, and with all changes up to `index`.
+pub async fn send(
+    State(site): State<Arc<Site>>,
+    Path((cluster, id, index)): Path<(u64, u64, u64)>,
+) -> Result<Body, StatusCode> {
+    check_group(&site, cluster)?;
+    // The replica that asks may have applied an entry before this one. Without a leader, what is here may still be enough.
+    drop(timeout(PATIENCE / 2, site.service.barrier()).await);
+    let database = site.service.state.databases.get(id);
+    let database = database.filter(|it| it.expected().index >= index);
+    let view = spawn_blocking(move || database?.open().and_then(View::open).ok()).await;
+    let view = view.ok().flatten().ok_or(StatusCode::NOT_FOUND)?;
+    Ok(written_by(move |out| view.write_to(out)))
+}
+
+fn check_group(site: &Site, cluster: u64) -> Result<(), StatusCode> {
+    let is_ours = cluster == site.service.replica.cluster_id();
+    is_ours.then_some(()).ok_or(StatusCode::NOT_FOUND)
+}
+
+async fn keep_repairing(site: Arc<Site>) {
+    let databases = &site.service.state.databases;
+    loop {
+        let mut damaged = databases.all();
+        damaged.retain(|it| it.index().is_none() && site.service.record(it).is_ok());
+        let mut is_whole = true;
+        for database in damaged {
+            is_whole &= repair(&site, &database).await;
+        }
+        match is_whole {
+            true => databases.damage_found().await,
+            false => drop(timeout(PAUSE, databases.damage_found()).await),
+        }
+    }
+}
+
+/// Returns whether another replica had the database.
+async fn repair(site: &Arc<Site>, database: &Arc<Database>) -> bool {
+    let mut others = Vec::from_iter(site.service.replica.members().iter().map(|it| it.id));
+    others.retain(|id| *id != site.id);
+    others.shuffle(&mut rand::rng());
+    let (name, mut reasons) = (&database.name, String::new());
+    for other in others {
+        let (site, fetched) = (Arc::clone(site), Arc::clone(database));
+        let outcome = spawn_blocking(move || {
+            let outcome = fetch(&site, &fetched, other);
+            fetched.end_repair();
+            outcome
+        });
+        match outcome.await.unwrap_or_else(|panic| Err(panic.into())) {
+            Ok(()) => {
+                eprintln!("the database {name} is whole again, from replica {other}");
+                return true;
+            }
+            Err(error) => reasons += &format!("; replica {other}: {error}"),
+        }
+    }
+    FAILURES.say(format_args!(
+        "no other replica gives the database {name}{reasons}"
+    ));
+    false
+}
+
+fn fetch(site: &Site, database: &Database, from: ReplicaId) -> Result<(), AnyError> {
+    let path = format!("databases/{}/{}", database.id, database.begin_repair());
+    let body = Handle::current().block_on(timeout(PATIENCE, site.peers.get(from, &path)))??;
+    let directory = site.service.state.databases.directory();
+    let new = NewFile::receive(directory, &mut BodyReader::from(body))?;
+    Ok(database.install(new)?)
+}

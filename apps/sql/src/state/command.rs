@@ -1,0 +1,94 @@
+//! The commands of the log.
+
+use serde::{Deserialize, Serialize};
+
+use crate::files::pages::Page;
+use crate::state::catalog::NewSettings;
+use crate::state::former;
+use crate::state::receipts::Receipt;
+use crate::state::staged::Progress;
+
+/// The first byte of each command. Those of the program with one database begin with 0 or 1.
+const VERSION: u8 = 2;
+
+/// A command of the log.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Command {
+    /// What is to be done.
+    pub action: Action,
+    /// The passed calls that are committed with it.
+    pub receipts: Vec<Receipt>,
+}
+
+/// What a command does.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Action {
+    /// Keeps pages of a change that is too large for one entry. It says how many there were before.
+    Stage(Progress, Vec<Page>),
+    /// Replaces pages.
+    Change(NewPages),
+    /// Creates an empty database.
+    Create(String, NewSettings),
+    /// Creates a copy of the first database under the second name. It has the limits of the first, but not its token.
+    Fork(String, String, NewSettings),
+    /// Changes the settings of a database.
+    Configure(String, NewSettings),
+    /// Deletes a database.
+    Delete(String),
+    /// Notes the port at which a replica answers clients.
+    Listen(u64, u16),
+}
+
+/// The last part of a change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NewPages {
+    /// The name of the database.
+    pub name: String,
+    /// Its id.
+    pub id: u64,
+    /// The index of the change before. If another one came between, this one is refused.
+    pub base: u64,
+    /// The checksum of all pages after it.
+    pub checksum: u64,
+    /// The pages that came before.
+    pub staged: Progress,
+    /// The others.
+    pub pages: Vec<Page>,
+}
+
+/// The response to a command. It is the same on all replicas. Only the first one has changed anything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The command was carried out.
+    Made,
+    /// Another change came first.
+    Conflict,
+    /// There is no database of this name.
+    Missing(String),
+    /// There is a database of this name already.
+    Exists(String),
+    /// The command is wrong for this reason.
+    Invalid(&'static str),
+}
+
+impl From<Action> for Command {
+    fn from(action: Action) -> Self {
+        let receipts = Vec::new();
+        Self { action, receipts }
+    }
+}
+
+impl Command {
+    /// Returns the bytes for the log.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        postcard::to_extend(self, vec![VERSION]).expect("every command can be written")
+    }
+
+    /// Returns `None` if the bytes are no command.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        match bytes.split_first()? {
+            (&VERSION, rest) => postcard::from_bytes(rest).ok(),
+            _ => former::action(bytes).map(Self::from),
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Many databases on one replica: their forks, their damage, and their way to other replicas.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use little_raft::state_machine::LibraryState;
+use little_raft::{Position, ReplicaId, Snapshot, StateMachine};
+
+use crate::files::new_file::NewFile;
+use crate::files::pages::PAGE_BYTES;
+use crate::files::view::View;
+use crate::state::catalog::{DEFAULT, NewSettings};
+use crate::state::command::{Action, Command};
+use crate::state::receipts::{Found, Receipt};
+use crate::state::snapshot::{Inventory, inventory};
+use crate::state::tests::{Replica, small, staged};
+
+const TABLE: &str = "CREATE TABLE t (x); INSERT INTO t VALUES ('the first row')";
+
+fn create(name: &str) -> Action {
+    Action::Create(name.to_owned(), NewSettings::default())
+}
+
+fn fork(source: &str, name: &str) -> Action {
+    Action::Fork(source.to_owned(), name.to_owned(), NewSettings::default())
+}
+
+fn insert(rows: u32) -> String {
+    format!(
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {rows}) INSERT INTO t SELECT randomblob(3000) FROM n"
+    )
+}
+
+/// A leader, and its log.
+struct Leader(Replica, Vec<Action>);
+
+impl Leader {
+    /// Each of the databases has the table.
+    fn with(names: &[&str]) -> Self {
+        let mut leader = Self(Replica::new(), Vec::new());
+        for name in names {
+            leader.apply(create(name));
+            leader.write(name, TABLE);
+        }
+        leader
+    }
+
+    fn apply(&mut self, action: Action) {
+        assert!(self.0.apply(&action), "{action:?}");
+        self.1.push(action);
+    }
+
+    fn write(&mut self, name: &str, sql: &str) {
+        self.apply(self.0.write_to(name, sql));
+    }
+
+    /// Gives a replica the entries that it lacks.
+    fn feed(&self, mut replica: Replica) -> Replica {
+        for action in &self.1[replica.index as usize..] {
+            assert!(replica.apply(action));
+        }
+        replica
+    }
+
+    /// Returns a snapshot at the present entry, of which nothing is read yet.
+    fn snapshot(&self, recipient: Inventory) -> (u64, impl Snapshot + use<>) {
+        let ask = Box::new(move |_| recipient.clone());
+        assert!(self.0.machine.shared.ask_inventory.set(ask).is_ok());
+        (
+            self.0.index,
+            self.0.machine.snapshot_for(ReplicaId(2)).expect("a view"),
+        )
+    }
+}
+
+/// Returns how many bytes were sent.
+fn send((index, mut snapshot): (u64, impl Snapshot), to: &mut Replica) -> io::Result<usize> {
+    let mut bytes = Vec::new();
+    snapshot.write_to(&mut bytes)?;
+    install(index, &bytes, to).map(|()| bytes.len())
+}
+
+fn install(index: u64, mut bytes: &[u8], to: &mut Replica) -> io::Result<()> {
+    let (position, stager) = (Position::new(index, 1), to.machine.stager());
+    let head = stager.expect("it has one").stage(position, &mut bytes)?;
+    to.machine.restore(&mut head.as_slice())?;
+    to.index = index;
+    to.machine.commit(position, &LibraryState::default())
+}
+
+fn rot(path: &Path) {
+    let mut bytes = fs::read(path).expect("it is there");
+    let at = bytes.windows(9).position(|it| it == b"first row");
+    bytes[at.expect("it has the row")] ^= 1;
+    fs::write(path, bytes).expect("it is written");
+}
+
+fn copy_of(replica: &Replica, name: &str, for_replica: &Replica) -> NewFile {
+    let (view, mut bytes) = (View::open(replica.file(name)), Vec::new());
+    view.expect("it opens")
+        .write_to(&mut bytes)
+        .expect("it is whole");
+    NewFile::receive(for_replica.dir.path(), &mut bytes.as_slice()).expect("it is whole")
+}
+
+fn files(replica: &Replica) -> usize {
+    fs::read_dir(replica.dir.path().join("databases"))
+        .expect("it is there")
+        .count()
+}
+
+#[test]
+fn a_change_for_a_deleted_database_does_not_reach_the_next_one_of_its_name() {
+    let mut leader = Leader::with(&[]);
+    leader.apply(create("a"));
+    let late = leader.0.write_to("a", TABLE);
+    assert!(!leader.0.apply(&create("a")) && !leader.0.apply(&create("../a")));
+    leader.apply(Action::Delete("a".to_owned()));
+    leader.apply(create("a"));
+    assert!(!leader.0.apply(&late));
+    assert!(leader.0.dump_of("a").is_empty());
+}
+
+#[test]
+fn the_file_of_a_deleted_database_goes_and_those_of_later_ones_stay() {
+    let mut leader = Leader::with(&["a", "b"]);
+    leader.apply(Action::Delete("a".to_owned()));
+    leader.apply(create("c"));
+    leader.write("c", TABLE);
+    let replica = leader.feed(Replica::new()).restart(|_| {});
+    assert_eq!((replica.index, files(&replica)), (5, 2));
+    assert_eq!(leader.feed(replica).dump_of("c"), leader.0.dump_of("c"));
+}
+
+#[test]
+fn a_fork_has_what_its_source_had_at_its_entry() {
+    let mut leader = Leader::with(&["a"]);
+    // The first change reaches the plain file, and the second one stays in SQLite's log.
+    leader.write("a", &insert(1_500));
+    leader.write("a", "UPDATE t SET x = 'second' WHERE rowid = 2");
+    let expected = leader.0.database("a").with_copy(|| {
+        leader.write("a", &insert(1_500));
+        leader.write("a", "DELETE FROM t WHERE rowid > 10");
+        leader.apply(fork("a", "b"));
+        leader.0.dump_of("a")
+    });
+    let mut expected = expected.expect("it is copied");
+    leader.write("a", "DELETE FROM t");
+    // The follower has prepared no copy. After its restart, the source is ahead of the fork.
+    let follower = leader.feed(leader.feed(Replica::new()).restart(|_| {}));
+    assert!(leader.0.dump_of("b") == expected && follower.dump_of("b") == expected);
+
+    leader.write("b", "CREATE TABLE u (x)");
+    expected.push("u: []".to_owned());
+    assert!(leader.feed(follower).dump_of("b") == expected);
+    assert_eq!(leader.0.dump_of("a"), ["t: []"]);
+}
+
+#[test]
+fn a_damaged_database_stops_only_itself_and_is_repaired_while_it_changes() {
+    let mut leader = Leader::with(&["a", "b"]);
+    let follower = leader.feed(Replica::new());
+    let path = follower.path("a");
+    let follower = follower.restart(|_| rot(&path));
+    for name in ["a", "b"] {
+        leader.write(name, &insert(3));
+    }
+    leader.apply(fork("a", "c"));
+    let follower = leader.feed(follower);
+    assert!(
+        ["a", "c"]
+            .iter()
+            .all(|it| follower.database(it).open().is_err())
+    );
+    assert_eq!(follower.dump_of("b"), leader.0.dump_of("b"));
+
+    let (database, old) = (follower.database("a"), copy_of(&leader.0, "a", &follower));
+    leader.write("a", &insert(3));
+    let follower = leader.feed(follower);
+    assert!(database.install(old).is_err(), "it lacks a change");
+
+    database.begin_repair();
+    leader.write("a", &insert(3));
+    let copy = copy_of(&leader.0, "a", &follower);
+    leader.write("a", "DELETE FROM t WHERE rowid > 1");
+    let follower = leader.feed(follower);
+    database.install(copy).expect("it has kept the changes");
+    assert_eq!(follower.dump_of("a"), leader.0.dump_of("a"));
+    assert!(!path.exists());
+}
+
+#[test]
+fn damage_is_found_before_a_client_reads_it() {
+    let remove = |path: &Path| fs::remove_file(path).expect("it is there");
+    let empty = |path: &Path| fs::write(path, "").expect("it is written");
+    for damage in [rot, remove, empty] {
+        let mut leader = Leader::with(&["a", "b"]);
+        // This makes it flush.
+        leader.apply(Action::Delete("b".to_owned()));
+        let path = leader.0.path("a");
+        let replica = leader.0.restart(|_| damage(&path));
+        let opened = replica.database("a").open_verified();
+        assert!(opened.is_err_and(|error| error.is_damage()));
+    }
+}
+
+#[test]
+fn a_leader_proposes_no_change_of_a_page_that_has_rotted() {
+    let leader = Leader::with(&["a"]).0;
+    let (database, file) = (leader.database("a"), leader.file("a"));
+    let checkpoint = "PRAGMA wal_checkpoint(TRUNCATE)";
+    leader
+        .client_of("a")
+        .execute_batch(checkpoint)
+        .expect("it is written");
+    rot(&leader.path("a"));
+    let change = leader.take("a", "INSERT INTO t VALUES (2)", &file.frames);
+    assert!(change.is_err_and(|error| error.is_damage()));
+    assert_eq!(database.index(), None);
+}
+
+#[test]
+fn a_snapshot_has_only_the_databases_that_its_recipient_lacks() {
+    let mut leader = Leader::with(&["large", "changed", "deleted"]);
+    leader.write("large", &insert(100));
+    let mut follower = leader.feed(Replica::new());
+    leader.write("changed", &insert(1));
+    leader.apply(Action::Delete("deleted".to_owned()));
+    leader.apply(fork("changed", "new"));
+    leader.apply(create("empty"));
+    let snapshot = leader.snapshot(inventory(&follower.machine.shared.databases));
+    let bytes = send(snapshot, &mut follower).expect("it arrives");
+    assert!(bytes < 10 * PAGE_BYTES, "{bytes}");
+    let follower = follower.restart(|_| {});
+    assert_eq!((follower.index, files(&follower)), (leader.0.index, 3));
+    for name in ["large", "changed", "new", "empty"] {
+        assert_eq!(follower.dump_of(name), leader.0.dump_of(name));
+    }
+}
+
+#[test]
+fn a_snapshot_that_leaves_out_too_much_is_refused() {
+    let leader = Leader::with(&["a"]);
+    let snapshot = leader.snapshot(inventory(&leader.0.machine.shared.databases));
+    assert!(send(snapshot, &mut Replica::new()).is_err());
+}
+
+#[test]
+fn the_log_goes_on_after_a_snapshot_whose_files_are_newer_or_deleted() {
+    let mut leader = Leader::with(&["a", "b"]);
+    // The half of a large change is there, too.
+    let [first, last] = staged(leader.0.write(TABLE));
+    leader.apply(first);
+    let snapshot = leader.snapshot(Inventory::new());
+    leader.apply(last);
+    leader.write("a", &insert(2));
+    leader.apply(fork("b", "c"));
+    leader.apply(Action::Delete("b".to_owned()));
+    let mut follower = Replica::new();
+    send(snapshot, &mut follower).expect("it arrives");
+    leader.write("a", &insert(2));
+    let follower = leader.feed(follower.restart(|_| {}));
+    for name in [DEFAULT, "a", "c"] {
+        assert_eq!(follower.dump_of(name), leader.0.dump_of(name));
+    }
+}
+
+#[test]
+fn a_damaged_snapshot_changes_nothing() {
+    let (leader, mut follower, mut bytes) = (Leader::with(&["a"]), Replica::new(), Vec::new());
+    let (index, mut snapshot) = leader.snapshot(Inventory::new());
+    snapshot.write_to(&mut bytes).expect("it is written");
+    let at = bytes.len() - 2;
+    bytes[at] ^= 1;
+    assert!(install(index, &bytes, &mut follower).is_err());
+    assert_eq!(files(&follower), 0);
+}
+
+#[test]
+fn a_receipt_counts_only_if_its_change_is_made() {
+    let mut replica = Replica::new();
+    let shared = replica.machine.shared.clone();
+    let calls = [(); 3].map(|()| shared.receipts.expect());
+    let action = small(replica.write(TABLE));
+    for awaited in &calls[..2] {
+        let (call, answer) = (awaited.call, Some("done".into()));
+        let (action, receipts) = (action.clone(), vec![Receipt { call, answer }]);
+        replica.apply_bytes(Command { action, receipts }.to_bytes());
+    }
+    assert_eq!(calls[0].found(), Found::Answer("done".into()));
+    assert_eq!(calls[1].found(), Found::Nothing);
+    // A snapshot doesn't tell which receipts it stands for.
+    send(
+        Leader::with(&["a"]).snapshot(Inventory::new()),
+        &mut replica,
+    )
+    .expect("it arrives");
+    assert_eq!(calls[2].found(), Found::NoAnswer);
+}

@@ -1,0 +1,165 @@
+//! One call over HTTP: its requests, and the bytes of its answer.
+
+use bytes::Bytes;
+use libsql_hrana::proto::{
+    Batch, BatchResult, CursorEntry, CursorReqBody, CursorRespBody, PipelineReqBody,
+    PipelineRespBody, StepBeginEntry, StepEndEntry, StepErrorEntry, StreamRequest, StreamResult,
+};
+use serde::Serialize;
+
+use crate::state::receipts::Receipt;
+use crate::statements::client::Caller;
+use crate::statements::hrana::{Statements, answer, batch};
+use crate::statements::words::Verb;
+
+/// A call of a client.
+pub struct Call {
+    /// What it wants.
+    pub requests: Requests,
+    /// Who waits for it.
+    pub caller: Caller,
+    /// How it has come to this leader.
+    pub origin: Origin,
+}
+
+/// How a call has come to a leader.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Origin {
+    /// Its changes may be appended only in this term.
+    pub term: Option<u64>,
+    /// The number under which another replica waits for its [`Receipt`].
+    pub number: Option<u128>,
+}
+
+impl Origin {
+    /// Returns the receipt for the replica that waits, if one does.
+    pub fn receipt(&self, answer: Option<Bytes>) -> Option<Receipt> {
+        self.number.map(|call| Receipt { call, answer })
+    }
+}
+
+/// The body of a call.
+pub enum Requests {
+    /// Many requests, with one answer.
+    Pipeline(PipelineReqBody),
+    /// One batch, with an answer of many lines.
+    Cursor(CursorReqBody),
+}
+
+/// The best way for a call, as far as its words tell. Each way gives the right answer to any call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// It reads, and leaves nothing open.
+    Reader,
+    /// It writes, and leaves nothing open.
+    Writer,
+    /// It needs a connection of its own.
+    Session,
+}
+
+/// The results of a call's requests.
+pub enum Results {
+    /// Those of a pipeline.
+    Pipeline(Vec<StreamResult>),
+    /// Those of a cursor.
+    Cursor(BatchResult),
+}
+
+impl Requests {
+    /// Returns the name of the stream that the call continues.
+    pub fn baton(&self) -> Option<&str> {
+        match self {
+            Self::Pipeline(body) => body.baton.as_deref(),
+            Self::Cursor(body) => body.baton.as_deref(),
+        }
+    }
+
+    /// Returns the best way for the call.
+    pub fn way(&self) -> Way {
+        let verbs = match self {
+            Self::Pipeline(body) => body.requests.iter().flat_map(verbs).collect(),
+            Self::Cursor(body) => verbs_of_batch(&body.batch),
+        };
+        let has = |verb| verbs.contains(&verb);
+        let stays_open = has(Verb::Begin) && !has(Verb::Commit);
+        match () {
+            () if self.baton().is_some() || stays_open => Way::Session,
+            () if has(Verb::Write) || has(Verb::Define) => Way::Writer,
+            () if has(Verb::Other) => Way::Session,
+            () => Way::Reader,
+        }
+    }
+
+    /// Carries out all requests.
+    pub fn carry_out(&self, session: &mut impl Statements) -> Results {
+        match self {
+            Self::Pipeline(body) => {
+                let results = body.requests.iter().map(|it| answer(session, it));
+                Results::Pipeline(results.collect())
+            }
+            Self::Cursor(body) => Results::Cursor(batch(session, &body.batch)),
+        }
+    }
+}
+
+fn verbs(request: &StreamRequest) -> Vec<Verb> {
+    match request {
+        StreamRequest::Execute(it) => Vec::from_iter(it.stmt.sql.as_deref().map(Verb::of)),
+        StreamRequest::Batch(it) => verbs_of_batch(&it.batch),
+        StreamRequest::StoreSql(it) => vec![Verb::of(&it.sql)],
+        StreamRequest::Sequence(_) => vec![Verb::Other],
+        _ => Vec::new(),
+    }
+}
+
+fn verbs_of_batch(batch: &Batch) -> Vec<Verb> {
+    let texts = batch.steps.iter().filter_map(|it| it.stmt.sql.as_deref());
+    texts.map(Verb::of).collect()
+}
+
+impl Results {
+    /// Returns the body of the answer. With a baton, the client can continue its stream.
+    pub fn into_bytes(self, baton: Option<String>) -> Bytes {
+        let base_url = None;
+        match self {
+            Self::Pipeline(results) => json(&PipelineRespBody {
+                baton,
+                base_url,
+                results,
+            }),
+            Self::Cursor(result) => lines(&CursorRespBody { baton, base_url }, result),
+        }
+        .into()
+    }
+}
+
+fn lines(first: &CursorRespBody, result: BatchResult) -> Vec<u8> {
+    let mut lines = json(first);
+    let mut add = |entry: CursorEntry| {
+        lines.push(b'\n');
+        lines.extend(json(&entry));
+    };
+    let outcomes = result.step_results.into_iter().zip(result.step_errors);
+    for (step, outcome) in (0..).zip(outcomes) {
+        match outcome {
+            (Some(done), _) => {
+                let cols = done.cols;
+                add(CursorEntry::StepBegin(StepBeginEntry { step, cols }));
+                for row in done.rows {
+                    add(CursorEntry::Row { row });
+                }
+                add(CursorEntry::StepEnd(StepEndEntry {
+                    affected_row_count: done.affected_row_count,
+                    last_insert_rowid: done.last_insert_rowid,
+                }));
+            }
+            (None, Some(error)) => add(CursorEntry::StepError(StepErrorEntry { step, error })),
+            (None, None) => {}
+        }
+    }
+    lines
+}
+
+fn json(answer: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(answer).expect("an answer can be written")
+}

@@ -1,0 +1,63 @@
+//! Connections that wait for their next client, with their prepared statements.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use crate::files::open::OpenFile;
+use crate::files::turns::lock;
+use crate::statements::READERS;
+use crate::statements::client::{Client, set_read_only};
+
+/// No connection is used again after this time. A new one learns what `ANALYZE` has found.
+const AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The idle connections of one database.
+#[derive(Default)]
+pub struct Pool {
+    /// These have never written, so `changes()` and the like tell of no other client.
+    readers: Mutex<Vec<Client>>,
+    writer: Mutex<Vec<Client>>,
+}
+
+/// The kinds of connections.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// It can't write until that is allowed.
+    Reader,
+    /// It is for the database's writer.
+    Writer,
+}
+
+impl Pool {
+    /// Returns a connection that knows the newest schema, or a new one.
+    ///
+    /// # Errors
+    /// Those of SQLite.
+    pub fn take(&self, file: &OpenFile, role: Role) -> rusqlite::Result<Client> {
+        let version = file.schema_version();
+        let is_fit = |it: &Client| it.watched.is_usual_at(version) && it.age() < AGE_MAX;
+        let idle = lock(self.of(role)).pop();
+        if let Some(client) = idle.filter(is_fit) {
+            return Ok(client);
+        }
+        let client = Client::open(&file.stored.path, version)?;
+        set_read_only(&lock(&client.connection), role == Role::Reader)?;
+        Ok(client)
+    }
+
+    /// Keeps a connection, if it has no transaction and there is room.
+    pub fn put(&self, client: Client, role: Role) {
+        let is_idle = lock(&client.connection).is_autocommit();
+        let mut idle = lock(self.of(role));
+        if is_idle && idle.len() < READERS {
+            idle.push(client);
+        }
+    }
+
+    fn of(&self, role: Role) -> &Mutex<Vec<Client>> {
+        match role {
+            Role::Reader => &self.readers,
+            Role::Writer => &self.writer,
+        }
+    }
+}

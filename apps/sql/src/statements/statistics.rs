@@ -1,0 +1,61 @@
+//! The statements that have run in one database on this replica, since its start.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use serde::Serialize;
+
+use crate::files::turns::lock;
+
+/// So many of the slowest statements are kept, each with so many bytes of its text.
+const SLOWEST: (usize, usize) = (5, 300);
+
+/// Counts statements, and keeps the slowest.
+#[derive(Default)]
+pub struct Statistics {
+    count: AtomicU64,
+    slowest: Mutex<Vec<Slow>>,
+}
+
+/// The slowest run of a statement.
+#[derive(Clone, Serialize)]
+pub struct Slow {
+    /// The beginning of its text. Bound values are never kept.
+    pub sql: String,
+    /// Its time in SQLite, without the commit.
+    pub seconds: f64,
+}
+
+impl Statistics {
+    /// Runs a statement, and notes its time.
+    pub fn measure<T>(&self, sql: &str, run: impl FnOnce() -> T) -> T {
+        let begun = Instant::now();
+        let result = run();
+        self.count.fetch_add(1, Ordering::Relaxed);
+        let sql = &sql[..sql.floor_char_boundary(SLOWEST.1)];
+        self.note(sql, begun.elapsed().as_secs_f64());
+        result
+    }
+
+    fn note(&self, sql: &str, seconds: f64) {
+        let mut slowest = lock(&self.slowest);
+        let place = slowest.partition_point(|it| it.seconds >= seconds);
+        if place < SLOWEST.0 && slowest[..place].iter().all(|it| it.sql != sql) {
+            slowest.retain(|it| it.sql != sql);
+            let sql = sql.to_owned();
+            slowest.insert(place, Slow { sql, seconds });
+            slowest.truncate(SLOWEST.0);
+        }
+    }
+
+    /// Returns how many statements have run.
+    pub fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// Returns the slowest statements, the slowest first.
+    pub fn slowest(&self) -> Vec<Slow> {
+        lock(&self.slowest).clone()
+    }
+}

@@ -1,0 +1,97 @@
+//! What the first word of a statement tells, before SQLite sees it. SQLite has the last word on what a statement does.
+
+/// The kinds of statements that are told apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verb {
+    /// It probably reads rows.
+    Read,
+    /// It probably changes rows.
+    Write,
+    /// It changes the schema.
+    Define,
+    /// It begins a transaction.
+    Begin,
+    /// It commits one.
+    Commit,
+    /// It takes one back, or a part of it.
+    RollBack,
+    /// Anything else, such as a `PRAGMA`.
+    Other,
+}
+
+const WRITES: &[&str] = &["INSERT", "UPDATE", "DELETE", "REPLACE"];
+
+impl Verb {
+    /// Looks at the first word after all comments.
+    pub fn of(sql: &str) -> Self {
+        let mut words = words(without_leading_comments(sql));
+        let first = words.next().unwrap_or_default();
+        let is = |names: &[&str]| is_one_of(first, names);
+        match () {
+            () if is(WRITES) => Self::Write,
+            () if is(&["WITH"]) && words.any(|word| is_one_of(word, WRITES)) => Self::Write,
+            () if is(&["SELECT", "VALUES", "WITH"]) => Self::Read,
+            () if is(&["CREATE", "DROP", "ALTER"]) => Self::Define,
+            () if is(&["BEGIN"]) => Self::Begin,
+            () if is(&["COMMIT", "END"]) => Self::Commit,
+            () if is(&["ROLLBACK"]) => Self::RollBack,
+            () => Self::Other,
+        }
+    }
+
+    /// Returns whether such a statement leaves the schema and the connection's settings as they are.
+    pub fn is_plain(self) -> bool {
+        !matches!(self, Self::Define | Self::Other)
+    }
+}
+
+/// Returns whether this is libSQL's `BEGIN TRANSACTION READONLY`, which SQLite doesn't know.
+pub fn is_read_only_begin(sql: &str) -> bool {
+    let words = sql
+        .trim_end()
+        .trim_end_matches(';')
+        .split_ascii_whitespace();
+    let words = Vec::from_iter(words.take(4));
+    let expected = ["BEGIN", "TRANSACTION", "READONLY"];
+    words.len() == 3
+        && words
+            .iter()
+            .zip(expected)
+            .all(|(word, it)| is_one_of(word, &[it]))
+}
+
+/// The first word is empty if the text begins with a sign.
+fn words(sql: &str) -> impl Iterator<Item = &str> {
+    sql.split(|sign: char| !sign.is_alphanumeric() && sign != '_')
+}
+
+fn is_one_of(word: &str, names: &[&str]) -> bool {
+    names.iter().any(|name| name.eq_ignore_ascii_case(word))
+}
+
+fn without_leading_comments(mut sql: &str) -> &str {
+    loop {
+        sql = sql.trim_ascii_start();
+        let end = match sql.get(..2) {
+            Some("--") => "\n",
+            Some("/*") => "*/",
+            _ => return sql,
+        };
+        sql = sql[2..].split_once(end).map_or("", |(_, rest)| rest);
+    }
+}
+
+#[test]
+fn a_comment_hides_no_word() {
+    for (sql, verb) in [
+        ("-- name: Add\n insert INTO t VALUES (1)", Verb::Write),
+        ("/* SELECT */ PRAGMA foreign_keys = OFF", Verb::Other),
+        ("/*/ SELECT */ DROP TABLE t", Verb::Define),
+        ("WITH n AS (SELECT 1) DELETE FROM t", Verb::Write),
+        ("WITH n AS (SELECT last_update) SELECT 1", Verb::Read),
+        ("; PRAGMA foreign_keys = OFF", Verb::Other),
+        ("-- SELECT", Verb::Other),
+    ] {
+        assert_eq!(Verb::of(sql), verb, "{sql}");
+    }
+}

@@ -1,0 +1,301 @@
+//! The writer of a database. It runs the waiting calls of all clients one after another in one transaction, proposes their pages as one
+//! entry, and answers all after the commit. So they share one flush.
+//!
+//! It needs no read barrier before it writes: the entry names the state that it builds on, and is refused if that was an old one.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
+
+use crate::failure::Failure;
+use crate::files::database::Database;
+use crate::files::open::OpenFile;
+use crate::files::pages::{Page, PagesError, Stamp};
+use crate::files::turns::{Turn, lock};
+use crate::service::Service;
+use crate::state::receipts::Receipt;
+use crate::statements::call::Call;
+use crate::statements::change::{self, roll_back, take};
+use crate::statements::client::Client;
+use crate::statements::pool::Role;
+use crate::statements::shared::{Answer, Exit, SharedTransaction};
+
+/// No further call joins a transaction after this time.
+const JOINING: Duration = Duration::from_millis(20);
+/// The most bytes of all answers in the receipts of one entry.
+const ANSWERS_BYTES_MAX: usize = 2 << 20;
+/// A call fails if the changes of other replicas come first so often.
+const CONFLICTS_MAX: u32 = 10;
+
+/// The calls that wait for the writer of a database.
+#[derive(Default)]
+pub struct Queue(Mutex<Calls>);
+
+#[derive(Default)]
+struct Calls {
+    waiting: VecDeque<Waiting>,
+    has_writer: bool,
+}
+
+struct Waiting {
+    call: Arc<Call>,
+    outcome: oneshot::Sender<Outcome>,
+    is_alone: bool,
+    conflicts: u32,
+}
+
+/// The answer to a call, or `None` if the call needs a session and has done nothing.
+type Outcome = Result<Option<Bytes>, Failure>;
+
+/// Has the writer of a database run a call. Returns its answer, or `None` if it needs a session and has done nothing.
+///
+/// # Errors
+/// If its transaction is not committed, or nobody knows.
+pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<Call>) -> Outcome {
+    let (outcome, answered) = oneshot::channel();
+    let waiting = Waiting {
+        call,
+        outcome,
+        is_alone: false,
+        conflicts: 0,
+    };
+    if database.traffic.writes.add(waiting) {
+        let writer = Writer {
+            service: Arc::clone(service),
+            database: Arc::clone(database),
+        };
+        spawn_blocking(move || writer.run());
+    }
+    answered.await.map_err(Failure::unknown)?
+}
+
+impl Queue {
+    /// Returns whether a writer must be started.
+    fn add(&self, call: Waiting) -> bool {
+        let mut calls = lock(&self.0);
+        calls.waiting.push_back(call);
+        !std::mem::replace(&mut calls.has_writer, true)
+    }
+
+    /// Returns whether the writer must go on. If not, the next call starts another.
+    fn has_more(&self) -> bool {
+        let mut calls = lock(&self.0);
+        calls.has_writer = !calls.waiting.is_empty();
+        calls.has_writer
+    }
+
+    /// Takes out the next call if it fits. Calls whose clients have left are dropped.
+    fn next_if(&self, fits: impl FnOnce(&mut Waiting) -> bool) -> Option<Waiting> {
+        let waiting = &mut lock(&self.0).waiting;
+        while waiting.pop_front_if(|it| it.outcome.is_closed()).is_some() {}
+        waiting.pop_front_if(fits)
+    }
+
+    /// Lets these calls run again, before all others.
+    fn put_back(&self, calls: impl DoubleEndedIterator<Item = Waiting>) {
+        let waiting = &mut lock(&self.0).waiting;
+        calls.rev().for_each(|call| waiting.push_front(call));
+    }
+
+    /// Returns how many calls wait.
+    pub fn count(&self) -> usize {
+        lock(&self.0).waiting.len()
+    }
+}
+
+impl Waiting {
+    fn end(self, outcome: Outcome) {
+        // The client may have left.
+        drop(self.outcome.send(outcome));
+    }
+}
+
+struct Writer {
+    service: Arc<Service>,
+    database: Arc<Database>,
+}
+
+/// The calls of one transaction.
+#[derive(Default)]
+struct Group {
+    stayed: Vec<(Waiting, Answer)>,
+    left: Vec<(Waiting, Exit)>,
+}
+
+/// How a transaction of the writer has ended here.
+enum Ending {
+    /// These pages were written on the state at this index. There are none if no call has written.
+    Written(u64, Vec<Page>),
+    /// A call that has left has taken back the work of all.
+    TakenBack,
+    /// Its pages could not be read.
+    Failed(Failure),
+}
+
+impl Writer {
+    fn run(&self) {
+        let queue = &self.database.traffic.writes;
+        while queue.has_more() {
+            // A panic must not leave the database without a writer. Its calls hear that their outcome is unknown.
+            let serve = AssertUnwindSafe(|| self.serve_group());
+            if let Ok(Err(failure)) = catch_unwind(serve) {
+                let waiting = std::mem::take(&mut lock(&queue.0).waiting);
+                waiting
+                    .into_iter()
+                    .for_each(|it| it.end(Err(failure.clone())));
+            }
+        }
+    }
+
+    /// Fails if no transaction can be begun.
+    fn serve_group(&self) -> Result<(), Failure> {
+        let file = self.database.open_verified()?;
+        let turn = self.service.wait_for_turn(&file)?;
+        let client = file.pool.take(&file, Role::Writer)?;
+        let mut group = Group::default();
+        let ending = self.run_group(&file, &client, &turn, &mut group);
+        roll_back(&lock(&client.connection));
+        // If the replica has taken the turn, any statement may have been interrupted.
+        let ending = match turn.end_writing() {
+            true => ending?,
+            false => Ending::Failed(Failure::overtaken()),
+        };
+        file.pool.put(client, Role::Writer);
+        self.send_away(group.left);
+        self.end(&file, ending, group.stayed);
+        Ok(())
+    }
+
+    fn end(&self, file: &OpenFile, ending: Ending, calls: Vec<(Waiting, Answer)>) {
+        match ending {
+            Ending::Written(base, pages) => {
+                let outcome = self.commit(file, base, pages, &calls);
+                self.answer(calls, &outcome);
+            }
+            Ending::TakenBack => self.run_again(calls, |_| {}),
+            // One of them may be the cause.
+            Ending::Failed(_) if calls.len() > 1 => self.run_again(calls, |it| it.is_alone = true),
+            Ending::Failed(failure) => self.answer(calls, &Err(failure)),
+        }
+    }
+
+    fn run_group(
+        &self,
+        file: &OpenFile,
+        client: &Client,
+        turn: &Turn,
+        group: &mut Group,
+    ) -> Result<Ending, Failure> {
+        let settings = self.service.record(&self.database)?.settings;
+        let connection = lock(&client.connection);
+        turn.begins(&client.connection, connection.get_interrupt_handle());
+        let count = change::begin(&connection, settings.count_max())?;
+        client.watched.move_to(&connection, file.schema_version())?;
+        let base = Stamp::read(&connection)?.index;
+        let shared = SharedTransaction {
+            database: &self.database,
+            connection: &connection,
+            watched: &client.watched,
+            statement_max: settings.statement_max(),
+            is_alone: false,
+        };
+        self.run_calls(shared, group);
+        if connection.is_autocommit() && !group.left.is_empty() {
+            return Ok(Ending::TakenBack);
+        }
+        if group.stayed.iter().all(|(_, answer)| !answer.has_written) {
+            return Ok(Ending::Written(base, Vec::new()));
+        }
+        Ok(match take(&connection, &file.frames, count) {
+            Ok((_, pages)) => Ending::Written(base, pages),
+            Err(error) => Ending::Failed(error.into()),
+        })
+    }
+
+    fn run_calls(&self, mut shared: SharedTransaction<'_>, group: &mut Group) {
+        let (queue, begun) = (&self.database.traffic.writes, Instant::now());
+        let mut next = queue.next_if(|_| true);
+        shared.is_alone = next.as_ref().is_some_and(|it| it.is_alone) || queue.count() == 0;
+        while let Some(waiting) = next {
+            let term = waiting.call.origin.term;
+            match shared.run(&waiting.call) {
+                Ok(answer) => group.stayed.push((waiting, answer)),
+                Err(exit) => group.left.push((waiting, exit)),
+            }
+            if shared.is_alone || shared.connection.is_autocommit() || begun.elapsed() > JOINING {
+                return;
+            }
+            next = queue.next_if(|it| !it.is_alone && it.call.origin.term == term);
+        }
+    }
+
+    fn commit(
+        &self,
+        file: &OpenFile,
+        base: u64,
+        pages: Vec<Page>,
+        calls: &[(Waiting, Answer)],
+    ) -> Result<(), Failure> {
+        let Some((first, _)) = calls.first() else {
+            return Ok(());
+        };
+        if let Some(change) = file.compare(base, pages)? {
+            let term = first.call.origin.term;
+            return self
+                .service
+                .commit(&self.database, change, term, receipts(calls));
+        }
+        // No entry proves that the calls have seen the newest state. So the group is asked.
+        self.service.catch_up()?;
+        match self.service.record(&self.database)?.stamp.index <= base {
+            true => Ok(()),
+            false => Err(PagesError::Overtaken.into()),
+        }
+    }
+
+    fn answer(&self, calls: Vec<(Waiting, Answer)>, outcome: &Result<(), Failure>) {
+        let is_overtaken = *outcome == Err(Failure::overtaken());
+        let may_repeat = |it: &(Waiting, Answer)| is_overtaken && it.0.conflicts < CONFLICTS_MAX;
+        let (again, ended): (Vec<_>, _) = calls.into_iter().partition(may_repeat);
+        self.run_again(again, |call| call.conflicts += 1);
+        for (call, answer) in ended {
+            call.end(outcome.clone().map(|()| Some(answer.body)));
+        }
+    }
+
+    fn run_again(&self, calls: Vec<(Waiting, Answer)>, change: fn(&mut Waiting)) {
+        let mut calls = Vec::from_iter(calls.into_iter().map(|(call, _)| call));
+        calls.iter_mut().for_each(change);
+        self.database.traffic.writes.put_back(calls.into_iter());
+    }
+
+    fn send_away(&self, calls: Vec<(Waiting, Exit)>) {
+        for (mut call, exit) in calls.into_iter().rev() {
+            call.is_alone = true;
+            match exit {
+                Exit::Alone => self.database.traffic.writes.put_back([call].into_iter()),
+                Exit::Session => call.end(Ok(None)),
+            }
+        }
+    }
+}
+
+/// A call that has written nothing needs no receipt: it can run again.
+fn receipts(calls: &[(Waiting, Answer)]) -> Vec<Receipt> {
+    let mut room = ANSWERS_BYTES_MAX;
+    let receipt = |(waiting, answer): &(Waiting, Answer)| {
+        let rest = room.checked_sub(answer.body.len());
+        room = rest.unwrap_or(room);
+        waiting
+            .call
+            .origin
+            .receipt(rest.map(|_| answer.body.clone()))
+    };
+    let written = calls.iter().filter(|(_, answer)| answer.has_written);
+    written.filter_map(receipt).collect()
+}

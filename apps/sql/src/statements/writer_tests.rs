@@ -1,0 +1,251 @@
+//! The calls of many clients in one transaction. No client notices another.
+
+use std::sync::atomic::Ordering;
+use std::thread;
+
+use serde_json::{Value, json};
+
+use crate::statements::session_tests::{Database, ask};
+
+const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
+
+impl Database {
+    /// Lets these calls wait for the writer in this order. Returns their results, and the number of entries that they took.
+    fn together(&self, calls: &[&[&str]]) -> (Vec<Vec<Value>>, u64) {
+        let commits = || self.service.commits.load(Ordering::Relaxed);
+        let (before, database) = (commits(), self.default());
+        let turn = self
+            .service
+            .wait_for_turn(&self.file())
+            .expect("it is free");
+        let results = thread::scope(|scope| {
+            let mut clients = Vec::new();
+            for call in calls {
+                clients.push(scope.spawn(|| self.call(call)));
+                while database.traffic.writes.count() < clients.len() {
+                    thread::yield_now();
+                }
+            }
+            drop(turn);
+            Vec::from_iter(
+                clients
+                    .into_iter()
+                    .map(|it| it.join().expect("it is answered")),
+            )
+        });
+        (results, commits() - before)
+    }
+
+    fn numbers(&self, sql: &str) -> Vec<i64> {
+        ask(&mut self.session(), sql).expect(sql)
+    }
+}
+
+/// Returns the code of each call's first error.
+fn codes(calls: &[Vec<Value>]) -> Vec<Option<&str>> {
+    let code = calls
+        .iter()
+        .map(|results| results.iter().find_map(|it| it["code"].as_str()));
+    code.collect()
+}
+
+#[test]
+fn waiting_statements_and_transactions_share_an_entry() {
+    let database = Database::new();
+    database.call(&["CREATE UNIQUE INDEX i ON t (x)"]);
+    let (results, entries) = database.together(&[
+        &["INSERT INTO t VALUES (1)"],
+        &[
+            "BEGIN",
+            "INSERT INTO t VALUES (2)",
+            "INSERT INTO t VALUES (3)",
+            "COMMIT",
+        ],
+        &["INSERT INTO t VALUES (5), (1)"],
+        &["INSERT OR FAIL INTO t VALUES (6), (1), (7)"],
+    ]);
+    let constraint = Some("SQLITE_CONSTRAINT");
+    assert_eq!(codes(&results), [None, None, constraint, constraint]);
+    assert_eq!(database.rows(), [1, 2, 3, 6]);
+    // A busy machine may end a group early.
+    assert!(entries < 3, "{entries}");
+}
+
+#[test]
+fn a_transaction_that_is_taken_back_leaves_the_others() {
+    let database = Database::new();
+    database.call(&["CREATE TABLE s (x INTEGER) STRICT"]);
+    let (results, _) = database.together(&[
+        &["INSERT INTO t VALUES (1)"],
+        &[
+            "BEGIN",
+            "INSERT INTO t VALUES (2)",
+            "ROLLBACK",
+            "BEGIN",
+            "COMMIT",
+        ],
+        &["INSERT INTO s VALUES (3), ('text')"],
+        &["INSERT INTO t VALUES (4), (4) RETURNING zeroblob(40000000)"],
+        // Its second transaction sends it to a session, after the first one has run here.
+        &["INSERT INTO t VALUES (5)", "INSERT INTO t VALUES (6)"],
+    ]);
+    let failures = [Some("SQLITE_CONSTRAINT"), Some("RESPONSE_TOO_LARGE")];
+    assert_eq!(
+        codes(&results),
+        [None, None, failures[0], failures[1], None]
+    );
+    assert_eq!(database.rows(), [1, 5, 6]);
+    assert!(database.numbers("SELECT x FROM s").is_empty());
+}
+
+#[test]
+fn no_client_supplies_the_parent_row_of_another() {
+    let database = Database::new();
+    database.call(&[
+        "CREATE TABLE parent (id INTEGER PRIMARY KEY)",
+        "CREATE TABLE child (id REFERENCES parent (id) DEFERRABLE INITIALLY DEFERRED)",
+    ]);
+    let (results, _) = database.together(&[
+        &["INSERT INTO child VALUES (1)"],
+        &["INSERT INTO parent VALUES (1)"],
+        &["BEGIN", "DELETE FROM child", "DELETE FROM parent", "COMMIT"],
+        &[
+            "BEGIN",
+            "INSERT INTO child VALUES (2)",
+            "INSERT INTO parent VALUES (2)",
+            "COMMIT",
+        ],
+    ]);
+    assert_eq!(
+        codes(&results),
+        [Some("SQLITE_CONSTRAINT"), None, None, None]
+    );
+    assert_eq!(database.numbers("SELECT id FROM child"), [2]);
+}
+
+#[test]
+fn who_takes_back_the_whole_transaction_loses_only_its_own_rows() {
+    let database = Database::new();
+    database.call(&[
+        "CREATE UNIQUE INDEX i ON t (x)",
+        "CREATE TRIGGER g AFTER INSERT ON t WHEN new.x = 13 BEGIN SELECT RAISE(ROLLBACK, 'no'); END",
+    ]);
+    let (results, _) = database.together(&[
+        &["INSERT INTO t VALUES (1)"],
+        &["INSERT OR ROLLBACK INTO t VALUES (2), (2)"],
+        &["INSERT INTO t VALUES (3)"],
+        &["INSERT INTO t VALUES (4), (13)"],
+        &["INSERT INTO t VALUES (5)"],
+    ]);
+    let constraint = Some("SQLITE_CONSTRAINT");
+    assert_eq!(codes(&results), [None, constraint, None, constraint, None]);
+    assert_eq!(database.rows(), [1, 3, 5]);
+}
+
+#[test]
+fn no_client_sees_the_row_id_or_the_count_of_another() {
+    let database = Database::new();
+    database.call(&["CREATE UNIQUE INDEX i ON t (x)"]);
+    let (results, _) = database.together(&[
+        &["INSERT INTO t VALUES (1), (2)"],
+        &["INSERT OR IGNORE INTO t VALUES (1)"],
+        &["INSERT INTO t VALUES (10 + last_insert_rowid())"],
+        &["INSERT INTO t VALUES (20 + CHANGES() + total_changes())"],
+    ]);
+    assert_eq!(results[1][0]["last_insert_rowid"], "0");
+    assert_eq!(results[1][0]["affected_row_count"], 0);
+    assert_eq!(database.rows(), [1, 2, 10, 20]);
+    let read = database.call(&["SELECT last_insert_rowid() + total_changes()"]);
+    assert_eq!(read[0]["rows"][0][0]["value"], "0");
+}
+
+#[test]
+fn no_client_gets_the_settings_of_another() {
+    let database = Database::new();
+    let like = "INSERT INTO t VALUES ('a' LIKE 'A')";
+    database.together(&[&[like], &["PRAGMA case_sensitive_like = ON", like], &[like]]);
+    assert_eq!(database.rows(), [0, 1, 1]);
+    database.call(&["PRAGMA case_sensitive_like = ON"]);
+    assert_eq!(database.numbers("SELECT 'a' LIKE 'A'"), [1]);
+}
+
+#[test]
+fn a_slow_statement_goes_on_alone_and_ends_at_the_limit_of_its_database() {
+    let database = Database::new();
+    let config = json!({ "statement_timeout_ms": 1_000 }).to_string();
+    assert_eq!(
+        database
+            .send("POST", "/v1/namespaces/default/config", config)
+            .0,
+        200
+    );
+    let for_a_while = format!("{ENDLESS} INSERT INTO t SELECT 2 FROM n WHERE i = 700000 LIMIT 1");
+    let endless = format!("{ENDLESS} INSERT INTO t SELECT count(*) FROM n");
+    let insert = |row| format!("INSERT INTO t VALUES ({row})");
+    let (results, _) = database.together(&[&[&insert(1)], &[&endless], &[&insert(3)]]);
+    assert_eq!(codes(&results), [None, Some("SQLITE_INTERRUPT"), None]);
+    let config = json!({ "statement_timeout_ms": null }).to_string();
+    assert_eq!(
+        database
+            .send("POST", "/v1/namespaces/default/config", config)
+            .0,
+        200
+    );
+    let (results, entries) = database.together(&[&[&insert(4)], &[&for_a_while]]);
+    assert_eq!((codes(&results), entries), (vec![None, None], 2));
+    assert_eq!(database.rows(), [1, 2, 3, 4]);
+}
+
+#[test]
+fn what_was_learned_about_a_statement_ends_with_the_schema() {
+    let database = Database::new();
+    let insert: &[&str] = &["INSERT INTO t (x) VALUES (0)"];
+    database.together(&[insert, insert, insert]);
+    for _ in 0..3 {
+        database.call(&["SELECT * FROM t"]);
+    }
+    let mut other = database.session();
+    for sql in [
+        "ALTER TABLE t ADD COLUMN y",
+        "CREATE TRIGGER g BEFORE INSERT ON t BEGIN UPDATE t SET y = changes() WHERE rowid = 1; END",
+    ] {
+        ask(&mut other, sql).expect(sql);
+    }
+    database.together(&[insert, insert]);
+    let results = database.call(&["SELECT * FROM t LIMIT 1"]);
+    assert_eq!(results[0]["rows"][0][1]["value"], "0", "{results:?}");
+}
+
+#[test]
+fn a_call_that_changes_nothing_has_seen_the_newest_state() {
+    let database = Database::new();
+    let service = &database.service;
+    // A leader passes one read barrier before its first call.
+    database.call(&["SELECT 1"]);
+    // The replica has the entry, and can't apply it yet.
+    let (command, (hold, held)) = (
+        database.command("INSERT INTO t VALUES (1)"),
+        std::sync::mpsc::channel::<()>(),
+    );
+    let _holding = service.replica.read_stale(move |_| held.recv());
+    let _proposed = service.replica.propose(command.to_bytes());
+    while service.replica.status().committed <= service.replica.status().applied {
+        thread::yield_now();
+    }
+    let (statistics, update) = (
+        database.default().traffic.statistics.clone(),
+        "UPDATE t SET x = 2",
+    );
+    let before = statistics.count();
+    thread::scope(|scope| {
+        let call = scope.spawn(|| database.call(&[update]));
+        while statistics.count() == before {
+            thread::yield_now();
+        }
+        drop(hold);
+        assert_eq!(
+            call.join().expect("it is answered")[0]["affected_row_count"],
+            1
+        );
+    });
+}
