@@ -55,6 +55,10 @@ def node(script, *arguments):
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=NODE)
 
 
+class Unavailable(OSError):
+    """The replica has no leader, is still catching up, or has a damaged file."""
+
+
 class Connection:
     """One connection to one replica. Unlike `ask`, it never tries again: each failure is an exception."""
 
@@ -66,6 +70,8 @@ class Connection:
         self.http.request(method, path, json.dumps(body) if isinstance(body, dict) else body, self.headers)
         answer = self.http.getresponse()
         body = answer.read()
+        if answer.status == 503:
+            raise Unavailable(path, body)
         assert answer.status < 300, (path, answer.status, body)
         return body
 
@@ -85,7 +91,7 @@ class Connection:
 
 
 def until(condition, seconds=60):
-    """Returns the first true value of a function. A replica that is not up yet counts as false."""
+    """Returns the first true value of a function. A replica that is not up or ready yet counts as false."""
     end = time.monotonic() + seconds
     while True:
         try:

@@ -5,7 +5,7 @@ import signal
 import sys
 import tempfile
 
-from clients import Connection, figures, leader_among, start_load, until
+from clients import Connection, Unavailable, figures, leader_among, start_load, until
 
 sys.path.append("compat")
 from three import serve
@@ -53,7 +53,7 @@ def own_text(replica, name):
     connection.headers = STALE
     try:
         return connection.execute(name, "SELECT text FROM texts")[0][0][0]
-    except AssertionError as error:
+    except (AssertionError, Unavailable) as error:
         return str(error)
 
 

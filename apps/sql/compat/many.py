@@ -94,6 +94,27 @@ def restart(directory, replicas):
     report(f"all three were killed, and each answered again after {seconds:.1f} s", seconds <= 10)
 
 
+def return_after_long(directory, replicas, leader):
+    """The log no longer has what a replica has missed. Its snapshot must leave out the large database that hasn't changed."""
+    connection, away = Connection(leader), (leader - PORT) % 3 + 1
+    connection.execute(NAMES[1], "INSERT INTO events (text) VALUES (randomblob(60000000))")
+    Connection(PORT + away).send("GET", f"/dev/{NAMES[1]}/file")
+    replicas[away].terminate()
+    replicas[away].wait()
+    files = lambda: set(pathlib.Path(directory, str(away), "databases").glob("*.sqlite"))
+    before = files()
+    for _ in range(200):
+        connection.execute(NAMES[2], "UPDATE owner SET name = randomblob(1000000)")
+    connection.execute(NAMES[2], "UPDATE owner SET name = 0")
+    replicas[away] = serve("sql", PORT, directory, away, [1, 2, 3])
+    until(lambda: Connection(PORT + away).send("GET", f"/dev/{NAMES[2]}/file"))
+    written = int(re.search(r"wchar: (\d+)", pathlib.Path(f"/proc/{replicas[away].pid}/io").read_text())[1]) / 1e6
+    brought = [file.name.split(".")[0] for file in files() - before]
+    assert brought == [NAMES[2]], f"a snapshot has brought {brought}"
+    assert written < 30, f"it has written {written} MB"
+    print(f"a replica that was away got the one database that had changed, and wrote {written:.0f} MB")
+
+
 def add_member(directory, replicas):
     begun = time.monotonic()
     replicas[4] = serve("sql", PORT, directory, 4, [1, 2, 4], "--join")
@@ -123,6 +144,7 @@ def main():
             for clients in [1, 64]:
                 read_beside_a_writer(leader(), clients)
             restart(directory, replicas)
+            return_after_long(directory, replicas, leader())
             add_member(directory, replicas)
         finally:
             for process in replicas.values():

@@ -1,6 +1,7 @@
 //! Errors with the codes that clients of libSQL know.
 
 use std::io;
+use std::sync::Arc;
 
 use little_raft::error::ProposeError;
 use rusqlite::ErrorCode;
@@ -9,7 +10,6 @@ use thiserror::Error;
 
 use crate::files::open::OpenFile;
 use crate::files::pages::PagesError;
-use crate::files::turns::lock;
 
 /// A request that has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -67,12 +67,12 @@ impl Failure {
         self.code == "SQLITE_CORRUPT"
     }
 
-    /// Has the file verified at its next use, if this failure may come from damage.
-    pub fn suspect(self, file: &OpenFile) -> Self {
-        if self.is_corrupt() {
-            *lock(&file.stored.verified_at) = None;
+    /// Verifies the file if this failure may come from damage, and tells of that instead. An uploaded file may make no sense by itself.
+    pub fn suspect(self, file: &Arc<OpenFile>) -> Self {
+        match self.is_corrupt().then(|| file.verify()) {
+            Some(Err(damage)) if damage.is_damage() => damage.into(),
+            _ => self,
         }
-        self
     }
 
     /// The transaction has ended without its client.
@@ -182,6 +182,7 @@ fn name(code: ErrorCode) -> &'static str {
         ErrorCode::OperationInterrupted => "SQLITE_INTERRUPT",
         ErrorCode::SystemIoFailure => "SQLITE_IOERR",
         ErrorCode::DatabaseCorrupt => "SQLITE_CORRUPT",
+        ErrorCode::NotADatabase => "SQLITE_NOTADB",
         ErrorCode::DiskFull => "SQLITE_FULL",
         ErrorCode::SchemaChanged => "SQLITE_SCHEMA",
         ErrorCode::TooBig => "SQLITE_TOOBIG",

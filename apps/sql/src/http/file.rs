@@ -1,6 +1,7 @@
 //! A whole database as a plain SQLite file, while everything runs.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -82,12 +83,7 @@ pub async fn load(
     let directory = site.service.state.databases.directory();
     let file = create_unfinished(directory)?;
     let limit = site.service.record(&database)?.settings.bytes_max;
-    receive(body, &file, || {
-        Ok(limit
-            .unwrap_or(u64::MAX)
-            .min(free_bytes(directory)? / COPIES))
-    })
-    .await?;
+    receive(body, &file, |length| check_room(length, limit, directory)).await?;
     // This future is dropped when the client hangs up. The thread notices that `call` is gone.
     let call = Arc::new(());
     let caller = Arc::downgrade(&call);
@@ -98,14 +94,28 @@ pub async fn load(
     replaced.await?.map(|()| StatusCode::NO_CONTENT)
 }
 
-/// Writes a body to a file. The room for it is asked again and again, because other uploads take some.
+/// The disk is asked for each part, because other uploads take room, too.
+pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(), Failure> {
+    let text = match limit {
+        Some(limit) if length > limit => {
+            format!("the file is larger than this database's max_db_size of {limit} bytes")
+        }
+        _ if length > free_bytes(directory)? / COPIES => {
+            format!("the disk is too small: an upload needs {COPIES} times its size for a while")
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::new("SQLITE_FULL", text))
+}
+
+/// Writes a body to a file, for as long as `check` accepts its length.
 ///
 /// # Errors
 /// If the body is too long or stalls, and those of the disk.
 pub async fn receive(
     body: Body,
     file: &NamedTempFile,
-    bytes_max: impl Fn() -> io::Result<u64>,
+    check: impl Fn(u64) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let (mut out, mut length) = (File::from_std(file.reopen()?), 0);
     let mut body = body.into_data_stream();
@@ -113,13 +123,15 @@ pub async fn receive(
     while let Some(bytes) = timeout(SILENCE, body.next()).await.map_err(stalled)? {
         let bytes = bytes.map_err(io::Error::other)?;
         length += bytes.len() as u64;
-        let bytes_max = bytes_max()?;
-        if length > bytes_max {
-            let text = format!(
-                "there is room for a file of {bytes_max} bytes: the database may have a limit, and an upload needs {COPIES} times its size \
-                 on the disk for a while"
+        if let Err(failure) = check(length) {
+            // Most clients read no answer until they have sent everything.
+            drop(
+                timeout(SILENCE, async {
+                    while let Some(Ok(_)) = body.next().await {}
+                })
+                .await,
             );
-            return Err(Failure::new("SQLITE_FULL", text));
+            return Err(failure);
         }
         out.write_all(&bytes).await?;
     }

@@ -128,6 +128,7 @@ impl Site {
             .route("/health", get(health))
             .route("/", get(overview))
             .fallback(names::not_found)
+            .method_not_allowed_fallback(names::wrong_method)
             .with_state(Arc::clone(&self));
         // The name leaves the path before a page is chosen.
         let named = Router::new().fallback_service(pages);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::header::HOST;
-use axum::http::{HeaderMap, HeaderName, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
 use base64::Engine;
@@ -72,6 +72,13 @@ pub fn check(name: &str) -> Result<(), Failure> {
 
 /// Answers a call for an unknown page. Some clients drop the last part of a URL that doesn't end with a slash.
 pub async fn not_found() -> Response {
-    let text = "there is no such page; the URL of a database ends with a slash, as in http://HOST:PORT/dev/NAME/";
+    let text = "there is no such page. Clients connect to http://HOST:PORT/dev/NAME/, with the slash at the end. Other pages are \
+                /dev/NAME/file, /v1/namespaces, and below /v1/namespaces/NAME: /create, /fork/TO and /config";
     refuse(StatusCode::NOT_FOUND, Failure::invalid(text))
+}
+
+/// Answers a call with a method that its page doesn't have.
+pub async fn wrong_method(method: Method) -> Response {
+    let text = format!("this page takes no {method}; the header `Allow` has its methods");
+    refuse(StatusCode::METHOD_NOT_ALLOWED, Failure::invalid(text))
 }

@@ -193,6 +193,11 @@ fn check_token(site: &Site, token: &str) -> Result<(), Failure> {
         let text = "start the replicas with --token-file first: without it, anybody can change a database's token";
         return Err(Failure::invalid(text));
     }
+    if site.options.token.as_deref().map(access::hash) == Some(access::hash(token)) {
+        return Err(Failure::invalid(
+            "this token opens all databases: take another one",
+        ));
+    }
     let is_fit = token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|it| it.is_ascii_graphic());
     let text = format!("a token has at least {TOKEN_BYTES_MIN} signs of ASCII, and no space");
     is_fit.then_some(()).ok_or_else(|| Failure::invalid(text))

@@ -9,7 +9,7 @@ use rusqlite::Connection;
 use tempfile::NamedTempFile;
 
 use crate::files::pages::{LOCK_PAGE, PAGE_BYTES, Page};
-use crate::http::file::{plain, receive};
+use crate::http::file::{check_room, plain, receive};
 use crate::http::upload::replace;
 use crate::state::tests::dump;
 use crate::statements::client::Caller;
@@ -293,10 +293,9 @@ fn a_backup_of_more_than_a_gibibyte_has_each_page_in_its_place() {
 #[tokio::test]
 async fn an_upload_ends_before_it_fills_the_disk() {
     let file = NamedTempFile::new().expect("a file");
-    let refused = receive(vec![0; 101].into(), &file, || Ok(100)).await;
+    let check = |length| check_room(length, Some(100), file.path());
+    let refused = receive(vec![0; 101].into(), &file, check).await;
     assert_eq!(refused.map_err(|it| it.code), Err("SQLITE_FULL"));
-    assert_eq!(
-        receive(vec![0; 100].into(), &file, || Ok(100)).await,
-        Ok(())
-    );
+    assert_eq!(receive(vec![0; 100].into(), &file, check).await, Ok(()));
+    assert!(check_room(u64::MAX / 2, None, file.path()).is_err());
 }

@@ -1,5 +1,6 @@
 //! Transactions that end badly, and their clients, at a group of one replica.
 
+use std::os::unix::fs::FileExt;
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -411,4 +412,19 @@ fn an_explained_statement_is_not_carried_out() {
     assert!(results.iter().all(|it| it["code"].is_null()), "{results:?}");
     assert_eq!(results[2]["affected_row_count"], 0);
     assert_eq!(database.rows(), [1]);
+}
+
+#[test]
+fn a_page_that_rots_while_the_replica_runs_is_no_fault_of_the_statement() {
+    let database = Database::new();
+    let path = &database.file().stored.path;
+    let other = Connection::open(path).expect("it opens");
+    other
+        .execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")
+        .expect("it is written");
+    let file = std::fs::File::options().write(true).open(path);
+    let rotted = file.and_then(|it| it.write_all_at(&[7; 100], 4096));
+    rotted.expect("it is written");
+    let read = code(&mut database.session(), "SELECT x FROM t");
+    assert_eq!(read, Some("DATABASE_DAMAGED"));
 }

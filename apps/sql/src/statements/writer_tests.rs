@@ -107,8 +107,13 @@ fn no_client_supplies_the_parent_row_of_another() {
     ]);
     let (results, _) = database.together(&[
         &["INSERT INTO child VALUES (1)"],
-        &["INSERT INTO parent VALUES (1)"],
-        &["BEGIN", "DELETE FROM child", "DELETE FROM parent", "COMMIT"],
+        &[
+            "BEGIN",
+            "INSERT INTO parent VALUES (1)",
+            "DELETE FROM child",
+            "DELETE FROM parent",
+            "COMMIT",
+        ],
         &[
             "BEGIN",
             "INSERT INTO child VALUES (2)",
@@ -116,10 +121,7 @@ fn no_client_supplies_the_parent_row_of_another() {
             "COMMIT",
         ],
     ]);
-    assert_eq!(
-        codes(&results),
-        [Some("SQLITE_CONSTRAINT"), None, None, None]
-    );
+    assert_eq!(codes(&results), [Some("SQLITE_CONSTRAINT"), None, None]);
     assert_eq!(database.numbers("SELECT id FROM child"), [2]);
 }
 
@@ -179,7 +181,7 @@ fn a_slow_statement_goes_on_alone_and_ends_at_the_limit_of_its_database() {
             .0,
         200
     );
-    let for_a_while = format!("{ENDLESS} INSERT INTO t SELECT 2 FROM n WHERE i = 700000 LIMIT 1");
+    let for_a_while = format!("{ENDLESS} INSERT INTO t SELECT 2 FROM n WHERE i = 2000000 LIMIT 1");
     let endless = format!("{ENDLESS} INSERT INTO t SELECT count(*) FROM n");
     let insert = |row| format!("INSERT INTO t VALUES ({row})");
     let (results, _) = database.together(&[&[&insert(1)], &[&endless], &[&insert(3)]]);
