@@ -49,9 +49,9 @@ impl WebOptions {
         let host = text(HOST).unwrap_or("localhost".into());
         let authority = host.parse::<Authority>().ok();
         let name = authority.as_ref().map_or(&*host, Authority::host);
-        let sibling = name.split_once('.').map(|(_, rest)| format!("*.{rest}"));
+        let wildcard = name.split_once('.').map(|(_, rest)| format!("*.{rest}"));
         let is_allowed = |name: &str| contains(&self.allow_host, name);
-        if !is_fixed(name) && !is_allowed(name) && !sibling.is_some_and(|it| is_allowed(&it)) {
+        if !is_fixed(name) && !is_allowed(name) && !wildcard.is_some_and(|it| is_allowed(&it)) {
             return Err(format!(
                 "requests for the host {name:?} are refused: allow them with --allow-host"
             ));

@@ -38,7 +38,7 @@ pub struct Service {
     pub replica: Replica<Machine>,
     /// Its state.
     pub state: Arc<Shared>,
-    /// Who leads.
+    /// The present term and its leader.
     pub leadership: watch::Receiver<Leadership>,
     /// Changes that were committed here. One can have the transactions of many clients.
     pub commits: AtomicU64,

@@ -13,7 +13,7 @@ use crate::files::pages::PagesError;
 use crate::files::turns::lock;
 use crate::files::view::View;
 
-/// So many pages are copied in a few milliseconds.
+/// The number of changed pages at which a copy is ready. They take a few milliseconds to copy.
 const FEW: usize = 256;
 /// The most attempts to come near a database that changes quickly.
 const ROUNDS_MAX: usize = 10;

@@ -27,7 +27,7 @@ pub struct Database {
     pub id: u64,
     /// Its name.
     pub name: String,
-    /// What its clients share.
+    /// The queues and statistics of its clients.
     pub traffic: Traffic,
     /// It is held during a fork on the leader, so there is one at a time.
     forking: Mutex<()>,
@@ -170,6 +170,7 @@ impl Database {
 
     /// Begins to keep the changes that a damaged file misses. Returns the least index of a file that can take its place.
     pub fn begin_repair(&self) -> u64 {
+        // No change may come between these two steps.
         let mut missed = lock(&self.missed);
         *missed = Some(Missed::new());
         self.expected().index

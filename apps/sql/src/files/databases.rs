@@ -16,7 +16,7 @@ use crate::files::pages::PagesError;
 use crate::files::stored::{FileName, StoredFile};
 use crate::files::turns::lock;
 
-/// So many databases stay open, if the process may open enough files.
+/// The number of databases that stay open, if the process may open enough files.
 const OPEN_MAX: u64 = 512;
 /// A busy database has twelve files open. As many are left for clients.
 const FILES_EACH: u64 = 24;
@@ -35,7 +35,7 @@ pub struct Databases {
     common: Arc<Common>,
 }
 
-/// What the databases of a replica have in common.
+/// The replica's directory and its list of open databases. Each database refers to them.
 pub struct Common {
     /// The replica's directory.
     pub directory: PathBuf,

@@ -47,7 +47,7 @@ pub struct OpenFile {
     /// The database's own file, without its write-ahead log.
     pub plain: Mutex<File>,
     schema_version: AtomicU64,
-    /// What stays when this is closed.
+    /// The file's path, hashes and damage. They stay when this is closed.
     pub stored: Arc<StoredFile>,
 }
 

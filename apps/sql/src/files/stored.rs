@@ -20,7 +20,7 @@ use crate::files::pages::PagesError;
 pub struct FileName {
     /// The index of the entry that has created the database. A name can come back, but an id never does.
     pub id: u64,
-    /// How often this replica has replaced the file.
+    /// The number of times that this replica has replaced the file.
     pub generation: u64,
     /// The name of the database.
     pub database: String,

@@ -1,4 +1,4 @@
-//! Who may call what. The operator's token opens everything, and a database's own token only that database.
+//! The check of tokens. The operator's token opens everything, and a database's own token only that database.
 
 use std::sync::Arc;
 

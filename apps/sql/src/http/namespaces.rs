@@ -41,7 +41,7 @@ fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<Opti
     T::deserialize(from).map(Some)
 }
 
-/// What this replica knows of a database.
+/// The description of a database, as this replica knows it.
 #[derive(Serialize)]
 pub struct Description {
     /// Its name.
@@ -55,7 +55,7 @@ pub struct Description {
     pub statements: u64,
     /// The slowest of them.
     pub slowest: Vec<Slow>,
-    /// What is wrong with its file here, until that is repaired.
+    /// The damage of its file here, until that is repaired.
     pub damage: Option<String>,
 }
 

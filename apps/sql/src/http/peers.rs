@@ -31,7 +31,7 @@ pub struct Peers {
     token: Option<HeaderValue>,
 }
 
-/// Why a request has no answer.
+/// The reason why a request has no answer.
 #[derive(Debug, Error)]
 pub enum Unanswered {
     /// It was not carried out.

@@ -14,13 +14,13 @@ const VERSION: u8 = 2;
 /// A command of the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Command {
-    /// What is to be done.
+    /// Its effect on the state.
     pub action: Action,
     /// The passed calls that are committed with it.
     pub receipts: Vec<Receipt>,
 }
 
-/// What a command does.
+/// The effect of a command on the state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Action {
     /// Keeps pages of a change that is too large for one entry. It says how many there were before.

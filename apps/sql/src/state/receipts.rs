@@ -1,4 +1,4 @@
-//! How a replica learns what became of a call that it has passed to a leader, if that leader dies.
+//! Receipts tell a replica what became of a call that it has passed to a leader, if that leader dies.
 //!
 //! The replica draws a number for the call. The leader puts that number and the answer into the entry that commits the call, and proposes
 //! the entry only in its own term. So once the replica has applied an entry of a later term, it has either seen the receipt, or the call
@@ -21,7 +21,7 @@ pub struct Receipt {
     pub answer: Option<Bytes>,
 }
 
-/// What the log has shown of a call.
+/// The outcome of a call, as far as the log has shown it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
     /// It has committed nothing so far.

@@ -16,7 +16,7 @@ use crate::files::database::Database;
 use crate::files::frames::Frames;
 use crate::files::open::{Change, OpenFile};
 use crate::files::pages::{PAGE_BYTES, Page, PagesError, checksum_with};
-use crate::files::turns::lock;
+use crate::files::turns::{Turn, lock};
 use crate::state::catalog::DEFAULT;
 use crate::state::command::{Action, Command, NewPages, Outcome};
 use crate::state::machine::Machine;
@@ -76,6 +76,12 @@ impl Replica {
         let client = Client::open(&self.file(name).stored.path, 0).expect("it opens");
         let connection = Arc::into_inner(client.connection).expect("it is ours");
         connection.into_inner().expect("nobody panics")
+    }
+
+    fn turn(&self) -> Turn {
+        let runtime = tokio::runtime::Runtime::new().expect("it starts");
+        let turn = runtime.block_on(Arc::clone(&self.file(DEFAULT).turns).wait());
+        turn.expect("it is free")
     }
 
     fn client(&self) -> Connection {
@@ -295,10 +301,7 @@ fn a_replica_never_waits_for_a_client() {
     let mut replica = Replica::new();
     let change = small(replica.write("CREATE TABLE a (x)"));
     let client = Arc::new(std::sync::Mutex::new(replica.client()));
-    let runtime = tokio::runtime::Runtime::new().expect("it starts");
-    let turn = runtime
-        .block_on(Arc::clone(&replica.file(DEFAULT).turns).wait())
-        .expect("it is free");
+    let turn = replica.turn();
     let interrupt;
     {
         let client = client.lock().expect("nobody panics");
@@ -317,10 +320,7 @@ fn who_has_lost_its_turn_at_the_end_proposes_nothing() {
     let mut replica = Replica::new();
     let change = small(replica.write("CREATE TABLE a (x)"));
     let client = Arc::new(std::sync::Mutex::new(replica.client()));
-    let runtime = tokio::runtime::Runtime::new().expect("it starts");
-    let turn = runtime
-        .block_on(Arc::clone(&replica.file(DEFAULT).turns).wait())
-        .expect("it is free");
+    let turn = replica.turn();
     std::thread::scope(|scope| {
         let writes = client.lock().expect("nobody panics");
         writes.execute_batch("BEGIN IMMEDIATE").expect("it writes");

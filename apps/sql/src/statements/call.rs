@@ -14,15 +14,15 @@ use crate::statements::words::Verb;
 
 /// A call of a client.
 pub struct Call {
-    /// What it wants.
+    /// Its requests.
     pub requests: Requests,
-    /// Who waits for it.
+    /// The client that waits for it.
     pub caller: Caller,
-    /// How it has come to this leader.
+    /// Its term and its number.
     pub origin: Origin,
 }
 
-/// How a call has come to a leader.
+/// The term for which a call has come to a leader, and its number if another replica has passed it on.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Origin {
     /// Its changes may be appended only in this term.

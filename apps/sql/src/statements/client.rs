@@ -125,7 +125,7 @@ pub type Caller = Weak<()>;
 pub struct Client {
     /// The replica takes its lock to end a transaction that is in its way.
     pub connection: Arc<Mutex<Connection>>,
-    /// What is known of its statements.
+    /// The limits of its statements, and the facts about them.
     pub watched: Arc<Watched>,
     opened_at: Instant,
 }

@@ -55,7 +55,7 @@ pub trait Statements {
     fn stream(&mut self) -> &mut Stream;
 }
 
-/// What the protocol keeps for one client.
+/// The protocol's state for one client.
 pub struct Stream {
     /// Texts that the client has stored under a number.
     pub texts: HashMap<i32, String>,

@@ -28,13 +28,13 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// So many quick reads of one database run at a time, and so many connections wait for them.
+/// The number of quick reads of one database that run at a time. As many connections wait for them.
 pub const READERS: usize = 2;
 
-/// So many new sessions and backups of one database have a thread at a time. The other threads are left to other databases.
+/// The most threads for the new sessions and backups of one database. The other threads are left to other databases.
 const THREADS: usize = 256;
 
-/// What the clients of one database share.
+/// The queues and statistics that the clients of one database share.
 pub struct Traffic {
     /// The calls that wait for the writer.
     pub writes: writer::Queue,

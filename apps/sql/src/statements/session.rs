@@ -29,7 +29,7 @@ pub struct Session {
     has_written: bool,
 }
 
-/// What a session must do to see all that was committed before its call.
+/// The step that a session needs to see all that was committed before its call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Freshness {
     /// It must ask the group.

@@ -20,7 +20,7 @@ use crate::statements::words::Verb;
 /// The time for a statement while others wait for their commit.
 const BUDGET: Duration = Duration::from_millis(50);
 
-/// Where a call goes that has left.
+/// The next place of a call that has left the shared transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// To a transaction of the writer that has no other call. It is slow, or changes the schema.
@@ -36,7 +36,7 @@ pub struct SharedTransaction<'a> {
     pub database: &'a Database,
     /// The connection.
     pub connection: &'a Connection,
-    /// What is known of its statements.
+    /// The limits of its statements, and the facts about them.
     pub watched: &'a Watched,
     /// The database's limit for the time of a statement.
     pub statement_max: Duration,

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::files::turns::lock;
 
-/// So many of the slowest statements are kept, each with so many bytes of its text.
+/// The number of slowest statements that are kept, and the bytes of each text.
 const SLOWEST: (usize, usize) = (5, 300);
 
 /// Counts statements, and keeps the slowest.

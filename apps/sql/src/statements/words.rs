@@ -1,4 +1,4 @@
-//! What the first word of a statement tells, before SQLite sees it. SQLite has the last word on what a statement does.
+//! The kind of a statement, by its first word. This is a guess: SQLite decides what a statement does.
 
 /// The kinds of statements that are told apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

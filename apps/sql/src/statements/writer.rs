@@ -127,7 +127,7 @@ struct Group {
     left: Vec<(Waiting, Exit)>,
 }
 
-/// How a transaction of the writer has ended here.
+/// The result of the writer's transaction here, before it is proposed.
 enum Ending {
     /// These pages were written on the state at this index. There are none if no call has written.
     Written(u64, Vec<Page>),
