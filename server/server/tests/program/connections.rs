@@ -72,8 +72,8 @@ fn a_flood_of_half_sent_connections_stops_neither_the_replica_nor_its_clients() 
     });
     let ended = server.child.try_wait().expect("it can be asked");
     assert_eq!(ended, None, "it runs on");
-    let said = server.said();
-    assert!(said.contains("more clients have to wait"), "{said}");
+    let warning = "more clients have to wait";
+    crate::ctl::until(warning, || server.said().contains(warning));
 }
 
 /// The server and this test may open as many files.

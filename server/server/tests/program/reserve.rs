@@ -15,6 +15,7 @@ use tonic::{Code, Status};
 
 use crate::bound::block_on;
 use crate::common::Server;
+use crate::ctl::until;
 use crate::kept::Disk;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -128,9 +129,10 @@ fn on_a_full_disk_deletions_and_compactions_work_also_after_a_restart() {
         until_there_is_room(&mut kv).await;
         assert_eq!(reserve_bytes(&disk), RESERVE_BYTES, "it is set aside again");
     });
-    let said = server.said();
-    assert!(said.contains("the disk is full"), "{said}");
-    assert!(said.contains("the disk has space again"), "{said}");
+    // The server takes puts again before it says so.
+    for news in ["the disk is full", "the disk has space again"] {
+        until(news, || server.said().contains(news));
+    }
 }
 
 #[test]
