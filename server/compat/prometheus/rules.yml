@@ -128,3 +128,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota: at 100 % it refuses writes"
+      - alert: LittleRaftCertificateEnds
+        expr: (little_raft_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} has {{ $value | humanize }} days left: renew it"

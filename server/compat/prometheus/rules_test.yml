@@ -78,3 +78,18 @@ tests:
           - exp_labels: {severity: critical, job: little-raft, instance: a}
             exp_annotations:
               summary: "a has used 90% of its quota: at 100 % it refuses writes"
+
+  - name: one certificate ends after 29 days, and one after 31
+    interval: 1m
+    input_series:
+      - series: little_raft_certificate_expiry_timestamp_seconds{job="little-raft", instance="a", file="a.pem"}
+        values: 2505900x10
+      - series: little_raft_certificate_expiry_timestamp_seconds{job="little-raft", instance="a", file="ca.pem"}
+        values: 2678700x10
+    alert_rule_test:
+      - alertname: LittleRaftCertificateEnds
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: little-raft, instance: a, file: a.pem}
+            exp_annotations:
+              summary: "A certificate in a.pem on a has 29 days left: renew it"

@@ -18,6 +18,7 @@ mod advertised;
 mod allowed_names;
 mod auth_token;
 mod certificates;
+mod certificates_in_use;
 mod ciphers;
 mod client_ports;
 pub mod environment;
@@ -40,6 +41,7 @@ pub(crate) use allowed_names::common_name;
 use auth_token::auth_token;
 pub use auth_token::{AuthToken, JwtArgs};
 pub use certificates::{Certificates, ClientCertificateArgs};
+pub use certificates_in_use::CertificateSource;
 pub use ciphers::{CipherArgs, TlsVersion};
 pub use client_ports::{ClientPort, Content};
 pub use error::ConfigError;
@@ -264,6 +266,8 @@ pub struct Config {
     pub peer_addresses: Vec<SocketAddr>,
     /// The certificates, if the members speak TLS with each other.
     pub peer_tls: Option<Tls>,
+    /// The certificates of all ports.
+    pub certificates_in_use: Vec<CertificateSource>,
     /// Whether whoever reaches the peer port can speak as a member.
     pub trusts_everybody: bool,
     /// The time between heartbeats.
@@ -324,6 +328,7 @@ impl Config {
         let peer_tls = peer_tls.map(|tls| tls.cipher_suites(&cipher_suites[..]));
         check_schemes(&listens, if has_begun { &[] } else { &initial_members })?;
         let client_ports = client_ports::of(args, &data_dir, &cipher_suites)?;
+        let of_peers = peer_tls.as_ref().map(|_| &args.peer_certificates);
         let advertised = args
             .advertise_client_urls
             .as_ref()
@@ -360,6 +365,7 @@ impl Config {
             scrub_interval: args.healing.scrub_interval(),
             waits_for_all: args.healing.wait_for_all_initial_members,
             token: args.member.initial_cluster_token.clone(),
+            certificates_in_use: certificates_in_use::of(&client_ports, of_peers),
             client_ports,
             access: args.access.access(),
             certificates_name_users: args.client_certificates.client_cert_auth,

@@ -247,6 +247,12 @@ impl Metrics {
         });
     }
 
+    /// Adds metrics that are read when somebody asks for the page.
+    pub(crate) fn add_collector(&self, collector: impl Collector + 'static) {
+        let added = self.registry.register(Box::new(collector));
+        added.expect("no other has its names");
+    }
+
     /// Takes in what the replica tells.
     pub fn hear(&self, event: &Event) {
         match event {

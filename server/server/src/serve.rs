@@ -5,6 +5,7 @@ mod compactor;
 mod early;
 mod error;
 mod expected;
+mod expiry;
 pub mod lessor;
 mod page;
 mod parent;
@@ -254,6 +255,7 @@ async fn witness(
 ) -> Result<Option<StopReason>, ServeError> {
     data_dir::claim(&config.data_dir, true)?;
     let metrics = Metrics::new(config.id, config.has_extensive_metrics);
+    expiry::watch(config, &metrics);
     let views = Views::new(config.id);
     let replica = group(config, &metrics, &views).start_witness()?;
     announce::note_names(config);
@@ -282,6 +284,7 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
     let tokens = tokens(config)?;
     let reader = store.reader();
     let metrics = Metrics::new(config.id, config.has_extensive_metrics);
+    expiry::watch(config, &metrics);
     metrics.add_store(reader.clone(), config.quota_bytes);
     let views = Views::new(config.id);
     let replica = group(config, &metrics, &views).start(store)?;

@@ -101,7 +101,8 @@ const NAME: &str = "little-raft";
 /// What PKCS #8 has before the 32 bytes of an Ed25519 key.
 const ED25519: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
-fn make() -> Result<Certificates, Error> {
+/// Makes the certificates of `--peer-auto-tls`.
+pub(super) fn make() -> Result<Certificates, Error> {
     let known = PrivatePkcs8KeyDer::from([ED25519, &[0; 32]].concat());
     let known = KeyPair::from_pkcs8_der_and_sign_algo(&known, &PKCS_ED25519)?;
     let mut authority = CertificateParams::default();

@@ -21,6 +21,7 @@ mod dispatch;
 mod documented;
 mod etcd_format;
 mod etcd_moves;
+mod expiry;
 mod flushed;
 mod gateway;
 mod generated;

@@ -1,0 +1,68 @@
+//! The certificates on which a member depends, whatever port they are for.
+
+use std::path::PathBuf;
+
+use little_raft_cli::pem;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+
+use super::{ClientPort, PeerCertificateArgs, peer_certificates};
+
+/// The certificates that one flag names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateSource {
+    /// The flag.
+    pub flag: &'static str,
+    /// Their file. `--peer-auto-tls` has none: it makes a certificate for each connection.
+    pub file: Option<PathBuf>,
+}
+
+impl CertificateSource {
+    /// Returns the certificates that a new connection would use. A file that can't be read has none: each connection reports that.
+    pub(crate) fn read(&self) -> Vec<CertificateDer<'static>> {
+        let made = || CertificateDer::from_pem_slice(&peer_certificates::make().ok()?.own).ok();
+        match &self.file {
+            Some(file) => pem::certificates(file).unwrap_or_default(),
+            None => Vec::from_iter(made()),
+        }
+    }
+}
+
+/// Returns the certificates of these client ports, and those of the peer port if that has TLS.
+pub(super) fn of(
+    ports: &[ClientPort],
+    peer: Option<&PeerCertificateArgs>,
+) -> Vec<CertificateSource> {
+    // All client ports have the same.
+    let client = ports.iter().find_map(|port| port.certificates.as_ref());
+    let mut sources = Vec::new();
+    if let Some(client) = client {
+        let flag = match client.is_made {
+            true => "--auto-tls",
+            false => "--cert-file",
+        };
+        sources.extend(in_file(flag, Some(&client.own)));
+        sources.extend(in_file("--trusted-ca-file", client.trusted.as_ref()));
+    }
+    sources.extend(peer.into_iter().flat_map(of_peers));
+    sources
+}
+
+fn of_peers(args: &PeerCertificateArgs) -> Vec<CertificateSource> {
+    if args.peer_cert_file.is_none() {
+        let flag = "--peer-auto-tls";
+        return vec![CertificateSource { flag, file: None }];
+    }
+    let files = [
+        ("--peer-cert-file", &args.peer_cert_file),
+        ("--peer-client-cert-file", &args.peer_client_cert_file),
+        ("--peer-trusted-ca-file", &args.peer_trusted_ca_file),
+    ];
+    let given = files.map(|(flag, file)| in_file(flag, file.as_ref()));
+    given.into_iter().flatten().collect()
+}
+
+fn in_file(flag: &'static str, file: Option<&PathBuf>) -> Option<CertificateSource> {
+    let file = Some(file?.clone());
+    Some(CertificateSource { flag, file })
+}

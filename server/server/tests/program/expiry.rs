@@ -1,0 +1,104 @@
+//! The ends of certificates, in the metrics and in the log.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+
+use time::{Duration, OffsetDateTime};
+
+use crate::common::authority::Authority;
+use crate::common::{Folder, Server, free_port};
+use crate::ctl::{after, until};
+
+const METRIC: &str = "little_raft_certificate_expiry_timestamp_seconds{";
+
+fn name(path: &Path) -> &str {
+    path.to_str().expect("it is text")
+}
+
+fn year(year: i32) -> i64 {
+    rcgen::date_time_ymd(year, 1, 1).unix_timestamp()
+}
+
+/// Returns the ends that the page at this address has for each flag, in rising order.
+fn ends(address: &str) -> BTreeMap<String, Vec<i64>> {
+    let mut page = String::new();
+    until("the metrics", || {
+        page.clear();
+        let asked = TcpStream::connect(address).and_then(|mut stream| {
+            stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+            stream.read_to_string(&mut page)
+        });
+        asked.is_ok() && page.contains("etcd_server_id")
+    });
+    let mut ends = BTreeMap::<String, Vec<i64>>::new();
+    for series in page.lines().filter(|line| line.starts_with(METRIC)) {
+        let flag = after(series, "flag=\"").split('"').next().expect("a flag");
+        let of_flag = ends.entry(flag.into()).or_default();
+        of_flag.push(after(series, "} ").parse().expect("a number"));
+        of_flag.sort_unstable();
+    }
+    ends
+}
+
+#[test]
+fn the_metric_has_the_end_of_each_certificate_and_follows_the_files() {
+    let folder = Folder::new();
+    let authority = Authority::new(&folder.0);
+    let [own, peer, dialer] = [("own", 2081), ("peer", 2082), ("dialer", 2083)]
+        .map(|(name, year)| authority.issue_until(name, year));
+    let (ca, two) = (authority.certificate(), folder.0.join("two.pem"));
+    let both = [&ca, &authority.issue_until("other", 2084).certificate];
+    let both = both.map(|file| fs::read_to_string(file).expect("it is there"));
+    fs::write(&two, both.concat()).expect("it is writable");
+    let address = format!("127.0.0.1:{}", free_port());
+    let flags = [
+        ["--listen-metrics-urls", &format!("http://{address}")],
+        ["--cert-file", name(&own.certificate)],
+        ["--key-file", name(&own.key)],
+        ["--trusted-ca-file", name(&two)],
+        ["--peer-cert-file", name(&peer.certificate)],
+        ["--peer-key-file", name(&peer.key)],
+        ["--peer-client-cert-file", name(&dialer.certificate)],
+        ["--peer-client-key-file", name(&dialer.key)],
+        ["--peer-trusted-ca-file", name(&ca)],
+    ];
+    let _server = Server::ours_with(flags.as_flattened());
+    let expected = [
+        ("--cert-file", vec![year(2081)]),
+        ("--trusted-ca-file", vec![year(2084), year(4096)]),
+        ("--peer-cert-file", vec![year(2082)]),
+        ("--peer-client-cert-file", vec![year(2083)]),
+        ("--peer-trusted-ca-file", vec![year(4096)]),
+    ];
+    let expected = expected.map(|(flag, ends)| (flag.to_owned(), ends));
+    assert_eq!(ends(&address), expected.into());
+    authority.issue_until("own", 2085);
+    assert_eq!(ends(&address)["--cert-file"], [year(2085)]);
+    fs::write(&own.certificate, "half a file").expect("it is writable");
+    assert!(!ends(&address).contains_key("--cert-file"));
+}
+
+#[test]
+fn a_witness_tells_the_ends_of_certificates_that_it_has_made() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let url = format!("http://{address}");
+    let full = ["--initial-witnesses=m1", "--peer-auto-tls"];
+    let more = ["--witness", "--auto-tls", "--listen-metrics-urls", &url];
+    let _servers = Server::group(&[&full, &[&full[..], &more].concat()]);
+    let made = ["--auto-tls", "--peer-auto-tls"].map(|flag| (flag.to_owned(), vec![year(4096)]));
+    assert_eq!(ends(&address), made.into());
+}
+
+#[test]
+fn the_log_names_a_certificate_that_ends_within_30_days() {
+    let folder = Folder::new();
+    let end = OffsetDateTime::now_utc() + Duration::days(29);
+    let own = Authority::new(&folder.0).issue_with("own", |params| params.not_after = end);
+    let file = name(&own.certificate);
+    let server = Server::ours_with(&["--cert-file", file, "--key-file", name(&own.key)]);
+    let warning = format!("\"CN=own\" in {file} ends at {}", end.date());
+    until(&warning, || server.said().contains(&warning));
+}
