@@ -79,6 +79,7 @@ mod session;
 pub mod skip;
 pub mod state_machine;
 pub mod status;
+mod stopwatch;
 pub mod storage;
 pub mod testing;
 #[cfg(feature = "serde")]
@@ -104,6 +105,7 @@ pub use session::{Once, Session};
 pub use state_machine::{Entry, Snapshot, StateMachine};
 #[doc(inline)]
 pub use status::Status;
+pub use stopwatch::{Stopwatch, Times};
 #[doc(inline)]
 pub use storage::Storage;
 pub use witness::Witness;

@@ -8,6 +8,7 @@ use little_raft_core::{
     Codec, ConfigError, EntryKind, Input, Member, Membership, ReplicaId, Timing,
 };
 
+use crate::clock;
 use crate::engine::{
     ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
 };
@@ -22,6 +23,7 @@ use crate::runtime::Runtime;
 use crate::session::Session;
 use crate::state_machine::StateMachine;
 use crate::status::{Status, StatusWatch, WatchEnded};
+use crate::stopwatch::Stopwatch;
 
 /// The most bytes of a question to the leader. It travels with heartbeats, and must not hold them up.
 const QUESTION_BYTES_MAX: usize = 16 << 10;
@@ -55,6 +57,33 @@ impl<M: StateMachine> Replica<M> {
         let (answer, pending) = Answer::new();
         self.give(Submission::command(command.into_bytes(), answer));
         pending
+    }
+
+    /// Proposes a command as [`propose`](Self::propose) does, and returns a stopwatch with it. That tells where the time of this one
+    /// command went, for a trace or a log of slow commands. [`Event::Stage`](crate::event::Event::Stage) tells it for all commands.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// let (applied, stopwatch) = replica.propose_timed("+");
+    /// applied.wait()?;
+    /// let times = stopwatch.times();
+    /// println!("on this disk after {:?}, and on a majority after {:?}", times.flushed, times.committed);
+    /// # assert!(times.committed.is_some());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn propose_timed(
+        &self,
+        command: impl Command,
+    ) -> (Pending<M::Response, ProposeError>, Stopwatch) {
+        let stopwatch = Stopwatch::start(clock::monotonic());
+        let (answer, pending) = Answer::new();
+        let mut proposal = Submission::command(command.into_bytes(), answer);
+        proposal.stopwatch = Some(stopwatch.clone());
+        self.give(proposal);
+        (pending, stopwatch)
     }
 
     /// Proposes a command with options: in one term only, within a time, once however often it is tried. Ends with its

@@ -32,6 +32,7 @@ mod limits;
 mod peer_certificates;
 mod retention;
 mod spelling;
+mod traces;
 mod urls;
 
 use crate::data_dir::recorded;
@@ -52,6 +53,7 @@ pub(crate) use initial_members::{names, replica_id};
 pub use peer_certificates::PeerCertificateArgs;
 pub use retention::{CompactionMode, Retention};
 pub(crate) use spelling::{is_same, is_same_place};
+pub use traces::{TraceArgs, TraceConfig};
 pub use urls::Address;
 pub(crate) use urls::{authority, listed, parse, single};
 use urls::{resolve, several, socket};
@@ -87,6 +89,9 @@ pub struct ServeArgs {
     /// Metrics to keep: extensive also times the calls of clients.
     #[arg(long, value_enum, default_value = "basic")]
     pub metrics: MetricsDetail,
+    /// Where traces go.
+    #[command(flatten)]
+    pub traces: TraceArgs,
     /// The certificates for https:// client URLs.
     #[command(flatten)]
     pub client_certificates: ClientCertificateArgs,
@@ -260,6 +265,8 @@ pub struct Config {
     pub certificates_name_users: bool,
     /// Whether calls are timed.
     pub has_extensive_metrics: bool,
+    /// Where traces go, if they are wanted.
+    pub traces: Option<TraceConfig>,
     /// The client URLs published to the cluster.
     pub client_urls: Vec<String>,
     /// The addresses where the replica listens for peers.
@@ -370,6 +377,7 @@ impl Config {
             access: args.access.access(),
             certificates_name_users: args.client_certificates.client_cert_auth,
             has_extensive_metrics: args.metrics == MetricsDetail::Extensive,
+            traces: args.traces.config(),
             client_urls: advertised,
             peer_addresses: peer_addresses(&listens)?,
             trusts_everybody: peer_tls.is_none() || args.peer_certificates.peer_cert_file.is_none(),

@@ -18,6 +18,7 @@ pub mod serve;
 pub mod skip;
 mod status;
 pub mod store;
+pub mod traces;
 mod views;
 pub mod watch;
 mod work;

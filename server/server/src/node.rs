@@ -23,6 +23,7 @@ use crate::status::{
 use crate::store::{
     Answer, LeaseAnswer, LeaseQuestion, LeaseTime, Refusal, Store, encode, encode_for, txn_cost,
 };
+use crate::traces;
 use crate::views::Views;
 use crate::work::offload;
 
@@ -97,7 +98,7 @@ impl Node {
         let begun = Instant::now();
         let pending = self.metrics.propose();
         let applied = loop {
-            match self.replica.propose(command.clone()).await {
+            match traces::propose(&self.replica, command.clone()).await {
                 Err(ProposeError::DiskFull) if begun.elapsed() < patience => {
                     tokio::time::sleep(ROOM_INTERVAL).await;
                 }

@@ -38,6 +38,7 @@ use crate::port::http;
 use crate::port::listener::{Listener, listen};
 use crate::port::tls::Handshakes;
 use crate::store::Store;
+use crate::traces::Traces;
 use crate::views::Views;
 use crate::watch::Hub;
 use announce::announce;
@@ -228,6 +229,9 @@ async fn serve_api(
     }
     // It may fail only now, when it writes what is left.
     let stopped = api.node.stop().await;
+    if let Some(traces) = &api.traces {
+        traces.stop().await;
+    }
     // The store knows better than the replica why the replica had to stop.
     match api.reader.failure() {
         Some(error) => Err(error.into()),
@@ -305,6 +309,7 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
         ),
         metrics,
         views,
+        traces: config.traces.as_ref().and_then(Traces::start),
         id: config.id,
         peer_tls: config.peer_tls.clone(),
         known: known(config),

@@ -145,6 +145,7 @@ impl<M: StateMachine> Engine<M> {
         self.changes.send(now, &mut self.raft, &mut self.numbers);
         self.reads.send(now, &mut self.raft);
         self.pass_on_outputs(now);
+        self.proposals.note_times(now, &self.raft);
         self.changes.look(now, &self.raft, &mut self.outputs.ended);
         // Last, so that a wait whose outcome has just become known ends with that.
         self.expire(now);

@@ -24,7 +24,7 @@ use crate::work::Queue;
 /// Adds the pages, the JSON gateway, and an answer for unknown paths.
 pub fn add(router: Router, api: Arc<Api>) -> Routers {
     let pages = watched_pages(Arc::clone(&api));
-    let calls = Calls::new(&api.metrics.calls);
+    let calls = Calls::new(&api.metrics.calls, api.traces.clone());
     let services = router.fallback(missing);
     let way = Way {
         api: Arc::clone(&api),

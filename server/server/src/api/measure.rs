@@ -1,4 +1,4 @@
-//! Counts the calls of clients, and their bytes.
+//! Counts the calls of clients, and their bytes. It also begins and ends the span of each traced call.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -17,6 +17,7 @@ use prost_reflect::MethodDescriptor;
 
 use super::gateway;
 use crate::metrics::CallMetrics;
+use crate::traces::{CallSpan, Traces};
 
 /// The names of gRPC's codes, by number, as Go writes them.
 const CODES: [&str; 17] = [
@@ -46,6 +47,7 @@ pub struct Calls {
     methods: HashMap<String, Arc<Method>>,
     received: IntCounter,
     sent: IntCounter,
+    traces: Option<Traces>,
 }
 
 struct Method {
@@ -57,7 +59,7 @@ struct Method {
 
 impl Calls {
     /// Creates the counters. All begin at zero, so that Prometheus sees the first call of each as a change.
-    pub fn new(metrics: &CallMetrics) -> Arc<Self> {
+    pub fn new(metrics: &CallMetrics, traces: Option<Traces>) -> Arc<Self> {
         let methods = gateway::all_methods().map(|method| {
             let service = method.parent_service().full_name().to_owned();
             let labels = [kind(&method), &service, method.name()];
@@ -79,6 +81,7 @@ impl Calls {
             methods: methods.collect(),
             received: metrics.received.clone(),
             sent: metrics.sent.clone(),
+            traces,
         })
     }
 
@@ -92,13 +95,19 @@ impl Calls {
             return answer(request).await;
         };
         method.started.inc();
+        let name = request.uri().path().trim_start_matches('/');
+        let traces = self.traces.as_ref();
         let mut call = Call {
             method: Arc::clone(method),
             begun: Instant::now(),
             code: CANCELED,
+            span: traces.and_then(|it| it.begin(name, request.headers())),
         };
         let request = request.map(|body| counted(body, &self.received, None));
-        let response = answer(request).await;
+        let response = match &call.span {
+            Some(span) => span.over(answer(request)).await,
+            None => answer(request).await,
+        };
         call.note_end(response.headers());
         response.map(|body| counted(body, &self.sent, Some(call)))
     }
@@ -119,6 +128,7 @@ struct Call {
     begun: Instant,
     /// As long as no answer has ended, a dropped call was canceled by its client.
     code: usize,
+    span: Option<CallSpan>,
 }
 
 impl Call {
@@ -133,6 +143,9 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         self.method.handled[self.code].inc();
+        if let Some(span) = &self.span {
+            span.end(self.code);
+        }
         if let Some(seconds) = &self.method.seconds {
             seconds.observe(self.begun.elapsed().as_secs_f64());
         }

@@ -66,6 +66,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::status;
 use crate::store::Reader;
+use crate::traces::Traces;
 use crate::views::Views;
 use crate::watch::Hub;
 use crate::work::Work;
@@ -96,6 +97,8 @@ pub struct Api {
     pub node: Node,
     /// The metrics of all that this server does.
     pub metrics: Arc<Metrics>,
+    /// The traces of calls, if they are wanted.
+    pub traces: Option<Traces>,
     /// Its own knowledge of itself, moment by moment.
     pub views: Arc<Views>,
     /// Its store.

@@ -12,6 +12,7 @@ use crate::port::connections::Connection;
 use crate::port::unread::{MemoryPermit, SMALL_BYTES_MAX};
 use crate::status::{self, refused};
 use crate::store::{Answer, Reader};
+use crate::traces::in_this_call;
 use crate::work::Origin;
 
 /// The longest pause after a long command. The command may have taken long only because it waited for a leader.
@@ -68,13 +69,13 @@ impl Api {
         // The commands before this one may have used up the quota.
         self.check_quota(self.reader.cost(&command))?;
         let (node, (answer, answered)) = (self.node.clone(), oneshot::channel());
-        tokio::spawn(async move {
+        tokio::spawn(in_this_call(async move {
             let begun = Instant::now();
             // Nobody takes the answer if the caller has left.
             drop(answer.send(node.propose_for(caller, command).await));
             tokio::time::sleep(begun.elapsed().min(PAUSE_MAX)).await;
             drop(turn);
-        });
+        }));
         answered.await.map_err(|_| status::stopped())?
     }
 }

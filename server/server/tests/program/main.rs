@@ -55,6 +55,7 @@ mod tls_rules;
 mod tokens;
 #[path = "../told/mod.rs"]
 mod told;
+mod traces;
 mod unread_backups;
 mod users;
 mod watch;

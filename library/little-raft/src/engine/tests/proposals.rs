@@ -4,6 +4,7 @@ use little_raft_core::message::Forward;
 use little_raft_core::{Refusal, prefix_of};
 
 use super::*;
+use crate::Stopwatch;
 
 const ELECTION: Duration = Duration::from_secs(1);
 
@@ -16,6 +17,8 @@ struct Follower {
     term: u64,
     last: Position,
     forwards: Vec<Forward>,
+    /// While its disk hangs, this has the flushes that it owes.
+    late_flushes: Option<Vec<EngineInput<Nothing>>>,
 }
 
 impl Follower {
@@ -27,6 +30,7 @@ impl Follower {
             term: 1,
             last: Position::default(),
             forwards: Vec::new(),
+            late_flushes: None,
         };
         follower.append(&[], 0);
         follower
@@ -39,6 +43,19 @@ impl Follower {
             answer,
         )));
         pending
+    }
+
+    /// Proposes a command, and returns a function that reads its times in milliseconds.
+    fn propose_timed(&mut self, command: &'static str) -> impl Fn() -> [Option<u128>; 4] + use<> {
+        let stopwatch = Stopwatch::start(self.now.monotonic);
+        let mut submission = Submission::command(command.into(), Answer::new().0);
+        submission.stopwatch = Some(stopwatch.clone());
+        self.step(EngineInput::Propose(submission));
+        move || {
+            let times = stopwatch.times();
+            let times = [times.sent, times.appended, times.flushed, times.committed];
+            times.map(|time| time.map(|it| it.as_millis()))
+        }
     }
 
     /// Takes the proposals that were forwarded since the last call. They must have these commands.
@@ -127,7 +144,8 @@ impl Follower {
                 }
             }
             let flushed = |work: LogWork| Input::Flushed(work.write.number);
-            inputs.extend(outputs.write.map(flushed).map(EngineInput::Raft));
+            let flushes = self.late_flushes.as_mut().unwrap_or(&mut inputs);
+            flushes.extend(outputs.write.map(flushed).map(EngineInput::Raft));
             for work in outputs
                 .apply
                 .into_iter()
@@ -325,4 +343,39 @@ fn commands_beyond_the_bound_are_refused_until_others_are_committed() {
     follower.append(&[&first], 1);
     let _fits = follower.propose("c");
     follower.forwarded(["c"]);
+}
+
+#[test]
+fn a_stopwatch_has_the_times_of_its_own_entry() {
+    let (mut follower, ms) = (Follower::new(), Duration::from_millis);
+    let (first, second) = (follower.propose_timed("a"), follower.propose_timed("b"));
+    let [a, b] = follower.forwarded(["a", "b"]);
+    follower.pass(ms(1));
+    follower.append(&[&a], 0);
+    follower.pass(ms(2));
+    follower.late_flushes = Some(Vec::new());
+    follower.append(&[&b], 0);
+    follower.pass(ms(4));
+    follower.commit();
+    assert_eq!(first(), [0, 1, 1, 7].map(Some));
+    assert_eq!(second(), [Some(0), Some(3), None, None]);
+    follower.pass(ms(8));
+    for flush in follower.late_flushes.take().expect("it hangs") {
+        follower.step(flush);
+    }
+    assert_eq!(second(), [0, 3, 15, 15].map(Some));
+}
+
+#[test]
+fn a_stopwatch_forgets_an_entry_that_was_replaced() {
+    let mut follower = Follower::new();
+    let (before, _first) = (follower.last, follower.propose("a"));
+    let times = follower.propose_timed("b");
+    let [a, b] = follower.forwarded(["a", "b"]);
+    follower.append(&[&a, &b], 0);
+    follower.pass(Duration::from_millis(5));
+    follower.elect(before);
+    follower.commit();
+    follower.forwarded(["a", "b"]);
+    assert_eq!(times(), [Some(5), None, None, None]);
 }

@@ -9,3 +9,4 @@ pub(in crate::engine) mod proposals;
 pub(in crate::engine) mod questions;
 pub(in crate::engine) mod reads;
 pub(in crate::engine) mod submission;
+mod timed;

@@ -26,6 +26,7 @@ use crate::engine::recorded::RecordedRaft;
 use crate::engine::waiting::ended::EndedWaits;
 use crate::engine::waiting::numbers::Numbers;
 use crate::engine::waiting::submission::Submission;
+use crate::engine::waiting::timed::TimedEntries;
 use crate::engine::{RETRY, after};
 use crate::error::{Bound, ProposeError, UnknownCause};
 
@@ -44,6 +45,7 @@ pub struct Proposals<R> {
     retry_at: u64,
     /// When a no-op is sent, if the last attempt is not in this replica's log by then.
     noop_at: u64,
+    timed: TimedEntries,
 }
 
 struct Attempt<R> {
@@ -65,6 +67,7 @@ impl<R: Send + 'static> Proposals<R> {
             bytes_max,
             retry_at: 0,
             noop_at: 0,
+            timed: TimedEntries::default(),
         }
     }
 
@@ -101,6 +104,9 @@ impl<R: Send + 'static> Proposals<R> {
             }
             let unknown = ProposeError::Unknown(UnknownCause::TimeLimit);
             submission.waiter.wait().set_timeout_error(unknown);
+            if let Some(stopwatch) = &submission.stopwatch {
+                stopwatch.sent(now.monotonic);
+            }
             let payload = submission.payload.clone();
             let number = self.propose(
                 now,
@@ -153,8 +159,16 @@ impl<R: Send + 'static> Proposals<R> {
             let Submission { kind, checksum, .. } = attempt.submission;
             if (entry.position.term, entry.kind, entry.checksum) == (self.term, kind, checksum) {
                 attempt.index = Some(entry.position.index);
+                if let Some(stopwatch) = &attempt.submission.stopwatch {
+                    self.timed.add(entry.position, stopwatch.clone());
+                }
             }
         }
+    }
+
+    /// Tells the stopwatches of users how far their entries have come.
+    pub fn note_times(&mut self, now: Now, raft: &Raft) {
+        self.timed.look(now, raft);
     }
 
     /// The entries up to `last` are committed, and go to the applier. Returns the users who wait for them.

@@ -8,6 +8,7 @@ use little_raft_core::EntryKind;
 use crate::engine::waiting::outcome::Waiter;
 use crate::error::ProposeError;
 use crate::pending::Answer;
+use crate::stopwatch::Stopwatch;
 
 /// A command and the user who waits for it. The engine proposes it, more than once if an attempt is lost.
 #[derive(Debug)]
@@ -24,6 +25,8 @@ pub struct Submission<R> {
     pub within: Option<Duration>,
     /// When the user gave it, on the monotonic clock, if that is known.
     pub given_at: Option<u64>,
+    /// It is told how far the command has come, if the user wants to know.
+    pub stopwatch: Option<Stopwatch>,
     /// The user who waits for the outcome.
     pub waiter: Waiter<R>,
 }
@@ -43,6 +46,7 @@ impl<R> Submission<R> {
             term: None,
             within: None,
             given_at: None,
+            stopwatch: None,
             waiter,
         }
     }

@@ -1,0 +1,122 @@
+//! etcd's flags for traces in the format of OpenTelemetry.
+
+use clap::{ArgAction, Args, value_parser};
+use tonic::transport::Uri;
+
+/// The sampling rate counts the calls among this many.
+const MILLION: u32 = 1_000_000;
+
+/// Where traces go, and how many. Each flag also has its name of etcd 3.5, which begins with `--experimental-`.
+#[derive(Args, Clone, Debug)]
+pub struct TraceArgs {
+    /// Send traces of calls to a collector for OpenTelemetry. The trace of a write shows where its time went.
+    #[arg(
+        long,
+        default_value_t = false,
+        default_missing_value = "true",
+        num_args = 0..=1,
+        require_equals = true,
+        action = ArgAction::Set
+    )]
+    enable_distributed_tracing: bool,
+    /// Host and port of that collector. It speaks OTLP over gRPC, without TLS.
+    #[arg(long, default_value = "localhost:4317", value_parser = collector)]
+    distributed_tracing_address: Uri,
+    /// Name of the service in traces; the same on all members.
+    #[arg(long, default_value = "etcd")]
+    distributed_tracing_service_name: String,
+    /// Name of this member in traces [default: none]
+    #[arg(long)]
+    distributed_tracing_instance_id: Option<String>,
+    /// Calls to trace among a million. A client that sends a traceparent decides for its call.
+    #[arg(long, default_value_t = 0, value_parser = value_parser!(u32).range(..=i64::from(MILLION)))]
+    distributed_tracing_sampling_rate: u32,
+    // An alias would do for the command line, but not for variables and the file.
+    #[arg(long, hide = true, default_missing_value = "true", num_args = 0..=1, require_equals = true)]
+    experimental_enable_distributed_tracing: Option<bool>,
+    #[arg(long, hide = true, value_parser = collector)]
+    experimental_distributed_tracing_address: Option<Uri>,
+    #[arg(long, hide = true)]
+    experimental_distributed_tracing_service_name: Option<String>,
+    #[arg(long, hide = true)]
+    experimental_distributed_tracing_instance_id: Option<String>,
+    #[arg(long, hide = true, value_parser = value_parser!(u32).range(..=i64::from(MILLION)))]
+    experimental_distributed_tracing_sampling_rate: Option<u32>,
+}
+
+/// The checked settings for traces.
+#[derive(Clone, Debug)]
+pub struct TraceConfig {
+    /// The collector's URL.
+    pub collector: Uri,
+    /// The name of the service.
+    pub service: String,
+    /// The name of this member, if it has one in traces.
+    pub instance: Option<String>,
+    /// The share of the calls to trace, from 0 to 1. It counts for calls whose client has not decided.
+    pub share: f64,
+}
+
+impl TraceArgs {
+    /// Returns the settings, if traces are wanted.
+    pub(super) fn config(&self) -> Option<TraceConfig> {
+        let args = self.clone();
+        let is_on = args.experimental_enable_distributed_tracing;
+        let collector = args.experimental_distributed_tracing_address;
+        let service = args.experimental_distributed_tracing_service_name;
+        let instance = args.experimental_distributed_tracing_instance_id;
+        let rate = args.experimental_distributed_tracing_sampling_rate;
+        let rate = rate.unwrap_or(args.distributed_tracing_sampling_rate);
+        let config = TraceConfig {
+            collector: collector.unwrap_or(args.distributed_tracing_address),
+            service: service.unwrap_or(args.distributed_tracing_service_name),
+            instance: instance.or(args.distributed_tracing_instance_id),
+            share: f64::from(rate) / f64::from(MILLION),
+        };
+        let is_on = is_on.unwrap_or(args.enable_distributed_tracing);
+        is_on.then_some(config)
+    }
+}
+
+fn collector(address: &str) -> Result<Uri, &'static str> {
+    let url = format!("http://{address}").parse::<Uri>().ok();
+    let url = url.filter(|url| url.port().is_some() && url.path() == "/");
+    url.ok_or("give a host and a port, like localhost:4317")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    fn config(line: &str) -> Result<Option<(String, String, Option<String>, f64)>, clap::Error> {
+        let serve = TraceArgs::augment_args(Command::new("serve").no_binary_name(true));
+        let matches = serve.try_get_matches_from(line.split_whitespace())?;
+        let config = TraceArgs::from_arg_matches(&matches)?.config();
+        Ok(config.map(|it| (it.collector.to_string(), it.service, it.instance, it.share)))
+    }
+
+    #[test]
+    fn the_flags_for_traces_have_etcds_defaults_and_both_of_its_spellings() {
+        let read = |line: &str| config(line).expect("it is right");
+        assert_eq!(read("--distributed-tracing-sampling-rate=5"), None);
+        let defaults = ("http://localhost:4317/".into(), "etcd".into(), None, 0.0);
+        assert_eq!(read("--enable-distributed-tracing"), Some(defaults));
+        let line = "--enable-distributed-tracing=true --distributed-tracing-address=[::1]:1 \
+            --distributed-tracing-service-name=s --distributed-tracing-instance-id=i --distributed-tracing-sampling-rate=250000";
+        let given = ("http://[::1]:1/".into(), "s".into(), Some("i".into()), 0.25);
+        assert_eq!(read(line), Some(given));
+        assert_eq!(read(&line.replace("--", "--experimental-")), read(line));
+        for wrong in [
+            "sampling-rate=1000001",
+            "address=host",
+            "address=https://host:1",
+        ] {
+            assert!(
+                config(&format!("--distributed-tracing-{wrong}")).is_err(),
+                "{wrong}"
+            );
+        }
+    }
+}

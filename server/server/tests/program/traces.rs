@@ -1,0 +1,203 @@
+//! Traces for a collector of OpenTelemetry.
+
+mod collector;
+
+use std::time::{Duration, Instant};
+
+use little_raft_api::etcdserverpb::PutRequest;
+use opentelemetry_proto::tonic::trace::v1::Span;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use tonic::{Request, Status};
+
+use crate::bound::block_on;
+use crate::cluster::leader;
+use crate::common::{Server, calm, free_port, http};
+use collector::{Collector, attribute};
+
+const ON: &str = "--enable-distributed-tracing";
+const ALL: &str = "--distributed-tracing-sampling-rate=1000000";
+/// Spans leave after 20 ms, and not after five seconds.
+const HURRIED: &str = "OTEL_BSP_SCHEDULE_DELAY=20";
+/// The client's own span.
+const PARENT: u64 = 7;
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Puts a key. With a trace, the client says whether it wants this one among the samples.
+async fn put(server: &Server, trace: Option<(u128, bool)>) -> Result<(), Status> {
+    let mut request = Request::new(PutRequest {
+        key: "key".into(),
+        ..PutRequest::default()
+    });
+    if let Some((trace, is_sampled)) = trace {
+        let parent = format!("00-{trace:032x}-{PARENT:016x}-0{}", u8::from(is_sampled));
+        let parent = parent.parse().expect("it is text");
+        request.metadata_mut().insert("traceparent", parent);
+    }
+    server.kv().await.put(request).await.map(drop)
+}
+
+async fn ready(server: &Server) {
+    while put(server, None).await.is_err() {}
+}
+
+async fn until(mut holds: impl FnMut() -> bool) {
+    while !holds() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Starts three servers, and returns the leader first.
+async fn three(address: &str) -> Vec<Server> {
+    let mut servers = Server::three_with(&[ON, address]);
+    for server in &servers {
+        ready(server).await;
+    }
+    calm(servers.iter().map(Server::client)).await;
+    let leader = leader(&servers).await;
+    servers.swap(0, leader);
+    servers
+}
+
+fn pause(server: &Server) {
+    let pid = Pid::from_child(&server.child);
+    kill_process(pid, Signal::STOP).expect("it runs");
+    waitpid(Some(pid), WaitOptions::UNTRACED).expect("it stands still");
+}
+
+/// Puts a key in this trace, while other servers stand still for `PAUSE`.
+async fn slow_put(server: &Server, trace: u128, paused: &[Server]) {
+    paused.iter().for_each(pause);
+    let resume = async {
+        let waits = "\netcd_server_proposals_pending 1\n";
+        until(|| http(server.address(), "/metrics").contains(waits)).await;
+        tokio::time::sleep(PAUSE).await;
+        for server in paused {
+            kill_process(Pid::from_child(&server.child), Signal::CONT).expect("it is there");
+        }
+    };
+    let (answer, ()) = tokio::join!(put(server, Some((trace, true))), resume);
+    answer.expect("the others have come back");
+}
+
+fn names(spans: &[Span]) -> Vec<&str> {
+    spans.iter().map(|span| &span.name[..]).collect()
+}
+
+/// Checks that the put in this trace has these stages, one after the other. Returns the stage that has most of the pause, if one has.
+async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Option<String> {
+    let (call, stages) = collector.call(trace).await;
+    assert_eq!(call.name, "etcdserverpb.KV/Put");
+    assert_eq!(call.parent_span_id, PARENT.to_be_bytes());
+    assert_eq!(names(&stages), expected);
+    for pair in stages.windows(2) {
+        assert_eq!(pair[0].end_time_unix_nano, pair[1].start_time_unix_nano);
+    }
+    let time = |it: &Span| Duration::from_nanos(it.end_time_unix_nano - it.start_time_unix_nano);
+    let longest = stages.into_iter().max_by_key(time)?;
+    (time(&longest) > PAUSE / 2).then_some(longest.name)
+}
+
+/// A busy disk can make another stage longer than the pause. So a put is tried until it shows the pause, or the test's time is over.
+#[test]
+fn a_slow_put_shows_where_its_time_went() {
+    block_on(async {
+        let (collector, address) = Collector::start(0);
+        let servers = three(&address).await;
+        let on_leader = ["queue", "flush here", "flush there", "apply"];
+        let on_follower = ["queue", "forward", "flush here", "flush there", "apply"];
+        let mut traces = 1..;
+        for (asked, paused, stages, slow) in [
+            (&servers[0], &servers[1..], &on_leader[..], "flush there"),
+            (&servers[1], &servers[..1], &on_follower[..], "forward"),
+        ] {
+            for trace in traces.by_ref() {
+                slow_put(asked, trace, paused).await;
+                if slow_stage(&collector, trace, stages).await.as_deref() == Some(slow) {
+                    break;
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn a_put_that_fails_shows_the_stage_that_it_never_left() {
+    block_on(async {
+        let (collector, address) = Collector::start(0);
+        let servers = three(&address).await;
+        servers[1..].iter().for_each(pause);
+        let failed = put(&servers[0], Some((1, true))).await;
+        failed.expect_err("there is no majority");
+        let (call, stages) = collector.call(1).await;
+        let code = attribute(&call, "rpc.response.status_code");
+        assert_eq!(code.as_deref(), Some("UNAVAILABLE"));
+        assert_eq!(call.status.map(|it| it.code), Some(2), "it is an error");
+        assert_eq!(names(&stages), ["queue", "flush here", "flush there"]);
+        assert!(attribute(&stages[2], "little_raft.unfinished").is_some());
+    });
+}
+
+#[test]
+fn the_client_decides_what_is_traced_and_otherwise_the_rate() {
+    block_on(async {
+        for (rate, traces_all) in [
+            ("--distributed-tracing-sampling-rate=0", false),
+            (ALL, true),
+        ] {
+            let (collector, address) = Collector::start(0);
+            let instance = "ETCD_EXPERIMENTAL_DISTRIBUTED_TRACING_INSTANCE_ID=one";
+            let server = Server::ours_in(&[HURRIED, instance], &[ON, &address, rate]);
+            ready(&server).await;
+            put(&server, Some((1, false))).await.expect("it leads");
+            put(&server, Some((2, true))).await.expect("it leads");
+            let (call, _) = collector.call(2).await;
+            let sender = ["service.name", "service.instance.id"].map(|key| attribute(&call, key));
+            assert_eq!(sender, [Some("etcd".into()), Some("one".into())]);
+            let spans = collector.spans();
+            assert!(spans.iter().all(|it| it.trace_id != 1_u128.to_be_bytes()));
+            let has_roots = spans.iter().any(|it| it.parent_span_id.is_empty());
+            assert_eq!(has_roots, traces_all);
+        }
+    });
+}
+
+#[test]
+fn a_collector_that_is_away_costs_no_call_and_one_warning() {
+    block_on(async {
+        let port = free_port();
+        let address = format!("--distributed-tracing-address=127.0.0.1:{port}");
+        let one_by_one = "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=1";
+        let mut server = Server::ours_in(&[HURRIED, one_by_one], &[ON, &address, ALL]);
+        ready(&server).await;
+        for _ in 0..20 {
+            put(&server, None).await.expect("it needs no collector");
+        }
+        until(|| server.said().contains("traces are lost")).await;
+        let (collector, _) = Collector::start(port);
+        put(&server, Some((1, true))).await.expect("it leads");
+        until(|| !collector.spans().is_empty()).await;
+        server.stop();
+        assert_eq!(server.said().matches("traces are lost").count(), 1);
+    });
+}
+
+#[test]
+fn a_collector_that_hangs_holds_up_no_call_and_no_stop() {
+    block_on(async {
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await;
+        let silent = silent.expect("a free port");
+        let address = silent.local_addr().expect("it is bound");
+        let address = format!("--distributed-tracing-address={address}");
+        let small = "OTEL_BSP_MAX_QUEUE_SIZE=16";
+        let mut server = Server::ours_in(&[HURRIED, small], &[ON, &address, ALL]);
+        ready(&server).await;
+        let _held = silent.accept().await.expect("it connects");
+        for _ in 0..20 {
+            put(&server, None).await.expect("it needs no collector");
+        }
+        let begun = Instant::now();
+        server.stop();
+        assert!(begun.elapsed() < Duration::from_secs(5));
+        assert!(!server.said().contains("panicked"));
+    });
+}

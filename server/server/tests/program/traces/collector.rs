@@ -1,0 +1,80 @@
+//! A collector of traces, which keeps all that it gets.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
+    TraceService, TraceServiceServer,
+};
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTraceServiceRequest, ExportTraceServiceResponse,
+};
+use opentelemetry_proto::tonic::common::v1::KeyValue;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::trace::v1::Span;
+use tonic::transport::server::{Server, TcpIncoming};
+use tonic::{Request, Response, Status};
+
+/// Each of its spans also has the attributes of its sender.
+#[derive(Clone, Default)]
+pub struct Collector(Arc<Mutex<Vec<Span>>>);
+
+#[tonic::async_trait]
+impl TraceService for Collector {
+    async fn export(
+        &self,
+        request: Request<ExportTraceServiceRequest>,
+    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        let mut spans = self.0.lock().expect("no panic");
+        for sent in request.into_inner().resource_spans {
+            let sender = sent.resource.unwrap_or_default().attributes;
+            for mut span in sent.scope_spans.into_iter().flat_map(|it| it.spans) {
+                span.attributes.extend(sender.clone());
+                spans.push(span);
+            }
+        }
+        Ok(Response::new(ExportTraceServiceResponse::default()))
+    }
+}
+
+impl Collector {
+    /// Starts to listen at this port, or at any for 0. Returns with it the flag that names it.
+    pub fn start(port: u16) -> (Self, String) {
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], port).into()).expect("it is free");
+        let address = incoming.local_addr().expect("it is bound");
+        let collector = Self::default();
+        let service = TraceServiceServer::new(collector.clone());
+        tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
+        (
+            collector,
+            format!("--distributed-tracing-address={address}"),
+        )
+    }
+
+    pub fn spans(&self) -> Vec<Span> {
+        self.0.lock().expect("no panic").clone()
+    }
+
+    /// Waits for the call in this trace, and returns it with its children. They end before it, so they arrive before it.
+    pub async fn call(&self, trace: u128) -> (Span, Vec<Span>) {
+        loop {
+            let mut spans = self.spans();
+            spans.retain(|span| span.trace_id == trace.to_be_bytes());
+            if let Some(call) = spans.pop_if(|span| span.name.contains('/')) {
+                assert!(spans.iter().all(|it| it.parent_span_id == call.span_id));
+                return (call, spans);
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
+/// Returns an attribute as text.
+pub fn attribute(span: &Span, key: &str) -> Option<String> {
+    let KeyValue { value, .. } = span.attributes.iter().find(|it| it.key == key)?;
+    match value.clone()?.value? {
+        Value::StringValue(text) => Some(text),
+        Value::BoolValue(is_set) => Some(is_set.to_string()),
+        _ => None,
+    }
+}
