@@ -64,6 +64,7 @@ pub mod cluster;
 pub mod engine;
 pub mod error;
 pub mod event;
+pub mod export;
 pub mod heal;
 mod identity;
 pub mod members;

@@ -575,7 +575,6 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// The parts that its threads share.
-    #[cfg(feature = "net")]
     pub(crate) fn runtime(&self) -> &Arc<Runtime<M>> {
         &self.handle.runtime
     }

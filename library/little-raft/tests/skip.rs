@@ -12,6 +12,7 @@ use common::{BOUND, Bound, Dir, Journal, outcome, response, stop, timing, until}
 use little_raft::builtin::MemoryCluster;
 use little_raft::error::{ProposeError, StopReason, UnknownCause};
 use little_raft::event::Event;
+use little_raft::export::ExportError;
 use little_raft::skip::{EntryId, SkipError, skip_entry};
 use little_raft::state_machine::LibraryState;
 use little_raft::{
@@ -137,6 +138,9 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
     assert!(outcome(one.propose_with("after", ProposeOptions::new().within(BOUND))).is_ok());
     for replica in [&one, &two] {
         assert_eq!(commands(replica), ["before", "after"]);
+        // Whoever replayed the entry would fail, too.
+        let exported = outcome(replica.export_entries(entry.position.index, 0));
+        assert!(matches!(exported, Err(ExportError::Compacted(_))));
         outcome(replica.take_snapshot()).expect("it is taken");
     }
 

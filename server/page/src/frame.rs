@@ -69,6 +69,9 @@ pub struct Replica {
     /// Its measurements of the last second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub figures: Option<Figures>,
+    /// The time since which nothing was archived, if it writes an archive and that is behind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_behind_since: Option<f64>,
 }
 
 /// The server states (Raft, figure 4), and the question before a candidacy.

@@ -38,6 +38,7 @@ function problemsOf(frame, leader) {
   const members = frame.replicas.filter(({ part }) => part !== 'none');
   return members.flatMap(replica => {
     if (replica.condition !== 'runs') return [{ replica, kind: replica.condition }];
+    if (replica.archive_behind_since) return [{ replica, kind: 'archive', since: replica.archive_behind_since }];
     const follower = leader?.followers?.find(({ id }) => id === replica.id);
     if (follower?.gets_snapshot) return [{ replica, kind: 'snapshot' }];
     const behind = follower ? behindLeader(leader, follower) : 0;

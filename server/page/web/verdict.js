@@ -48,7 +48,8 @@ export function Told({ told, health, names }) {
     </div>`;
 }
 
-const problemText = ({ replica, kind, behind }, words) => words.problem[kind](replica.name, kind === 'behind' ? number(behind) : clock(replica.since));
+const problemText = ({ replica, kind, behind, since }, words) =>
+  words.problem[kind](replica.name, kind === 'behind' ? number(behind) : clock(since ?? replica.since));
 
 /** The replicas that are left after each death, and whether they are a majority. The row that holds now is marked. */
 export function Majority({ health }) {

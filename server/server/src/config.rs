@@ -11,6 +11,8 @@ use little_raft::builtin::Tls;
 use little_raft::heal::Healing;
 use little_raft::storage::Identity;
 use little_raft::testing::Partition;
+use little_raft_archive::args::WriteArgs;
+use little_raft_archive::{Archive, Settings};
 use little_raft_cli::times::seconds;
 
 mod access;
@@ -167,6 +169,9 @@ pub struct ServeArgs {
     /// How the member heals.
     #[command(flatten)]
     pub healing: HealingArgs,
+    /// The archive, from which any moment can be restored.
+    #[command(flatten)]
+    pub archive: WriteArgs,
     /// Log level: error, warn, info, debug or trace.
     #[arg(long, default_value = "info", value_parser = log_level)]
     pub log_level: tracing::Level,
@@ -253,6 +258,8 @@ pub struct Config {
     pub healing: Option<Healing>,
     /// The time between two passes over the store, if there are any.
     pub scrub_interval: Option<Duration>,
+    /// The archive and how it is written, if there is one. A witness has none.
+    pub archive: Option<(Archive, Settings)>,
     /// Whether an empty initial member waits for all the others.
     pub waits_for_all: bool,
     /// The cluster's token.
@@ -370,6 +377,12 @@ impl Config {
                 None => healing,
             },
             scrub_interval: args.healing.scrub_interval(),
+            archive: match args.witness {
+                true => None,
+                false => {
+                    (args.archive.open()).map_err(|it| ConfigError::Archive(it.to_string()))?
+                }
+            },
             waits_for_all: args.healing.wait_for_all_initial_members,
             token: args.member.initial_cluster_token.clone(),
             certificates_in_use: certificates_in_use::of(&client_ports, of_peers),

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use little_raft_cli::client::{self, ClientCommand, ClientError, Connection};
 use little_raft_cli::demo::{self, DemoArgs, DemoError};
-use little_raft_server::backup::{self, SnapshotCommand, SnapshotError};
+use little_raft_server::backup::{self, ArchiveCommand, SnapshotCommand, SnapshotError};
 use little_raft_server::config::{ServeArgs, environment, go_flags};
 use little_raft_server::play::{self, PlayArgs, PlayError};
 use little_raft_server::recover::{self, RecoverArgs, RecoverError};
@@ -48,6 +48,9 @@ enum Command {
     /// Save, check and restore backups of the store.
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
+    /// Look into an archive: which moments it has, and what a key was at one of them.
+    #[command(subcommand)]
+    Archive(ArchiveCommand),
     Completion(CompletionArgs),
     // For those who make packages.
     #[command(hide = true)]
@@ -74,6 +77,9 @@ fn main() -> ExitCode {
         Command::Client(command) => end(client::run(connection, command), ClientError::exit_code),
         Command::Snapshot(command) => {
             end(backup::run(connection, command), SnapshotError::exit_code)
+        }
+        Command::Archive(command) => {
+            end(backup::look(connection, command), SnapshotError::exit_code)
         }
         Command::Completion(args) => end(manual::print_completions(command, &args), failure),
         Command::Manual(args) => end(manual::write_manual(command, &args), failure),

@@ -1,6 +1,8 @@
 //! The metrics of this server. Names, types and labels are etcd's, so that its dashboards and alerts work unchanged. What a
 //! replica does comes from the library's events; sizes and positions are read when somebody asks for the page.
 
+mod archive;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
@@ -18,6 +20,7 @@ use prometheus::{
     Registry, TextEncoder, exponential_buckets,
 };
 
+use self::archive::ArchiveMetrics;
 use crate::store::Reader;
 
 /// All metrics of a server.
@@ -26,6 +29,7 @@ pub struct Metrics {
     /// The calls of clients.
     pub calls: CallMetrics,
     peers: PeerMetrics,
+    archive: ArchiveMetrics,
     has_leader: IntGauge,
     is_leader: IntGauge,
     is_learner: IntGauge,
@@ -191,6 +195,7 @@ impl Metrics {
         Arc::new(Self {
             calls: CallMetrics::new(&to, is_extensive),
             peers: PeerMetrics::new(&to),
+            archive: ArchiveMetrics::new(&to),
             has_leader: to.gauge("etcd_server_has_leader", "1 if a leader is known."),
             is_leader: to.gauge("etcd_server_is_leader", "1 if this member leads."),
             is_learner: to.gauge("etcd_server_is_learner", "1 if this member doesn't vote."),
@@ -299,6 +304,11 @@ impl Metrics {
     /// Counts a proposal that has failed.
     pub fn proposal_failed(&self) {
         self.failed.inc();
+    }
+
+    /// Takes in how the archive is doing.
+    pub fn set_archive(&self, status: &little_raft_archive::Status) {
+        self.archive.set(status);
     }
 
     /// Returns the page for Prometheus.

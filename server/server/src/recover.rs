@@ -9,6 +9,8 @@ use little_raft::Position;
 use little_raft::StateMachine;
 use little_raft::members::Member;
 use little_raft::recovery::{Recovered, Recovery, Survivor, inspect_group, recover_group};
+use little_raft_archive::args::KeyArgs;
+use little_raft_archive::{ArchiveError, Branch};
 use little_raft_cli::progress;
 
 use crate::backup::bump::{self, Bump};
@@ -27,6 +29,12 @@ pub struct RecoverArgs {
     /// The number by which revisions rise.
     #[command(flatten)]
     pub bump: Bump,
+    /// The cluster's archive, if it has one. Revisions then rise above those of all its histories.
+    #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
+    pub archive_url: Option<String>,
+    /// The key of that archive.
+    #[command(flatten)]
+    pub key: KeyArgs,
 }
 
 /// The error that prevented a recovery.
@@ -39,6 +47,9 @@ pub enum RecoverError {
     /// Its store can't be used.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The archive can't be used.
+    #[error("{0}; nothing was changed, and `recover` also works without an archive")]
+    Archive(#[from] ArchiveError),
     /// The output can't be written.
     #[error("can't print: {0}")]
     Print(#[from] io::Error),
@@ -84,10 +95,20 @@ fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
     let store = file.exists().then(|| Store::open(&file)).transpose()?;
     let durable = store.as_ref().and_then(StateMachine::durable);
     let at = durable.map_or(Position::default(), |(position, _)| position);
-    let recovery = Recovery::accept_data_loss().machine_at(at);
-    let recovery = recovery.first_command(bump::raise(args.bump.bump_revision));
     let _sign = progress::busy("recovering");
-    Ok(recover_group(log, &recovery)?)
+    let (mut recovery, mut bump) = (
+        Recovery::accept_data_loss().machine_at(at),
+        args.bump.bump_revision,
+    );
+    if let Some(url) = &args.archive_url {
+        let own = store.as_ref().map_or(0, Store::revision);
+        let Branch { id, revision } = args.key.open(url)?.open_history(own, bump)?;
+        (recovery, bump) = (recovery.cluster_id(id.0), revision - own);
+    }
+    Ok(recover_group(
+        log,
+        &recovery.first_command(bump::raise(bump)),
+    )?)
 }
 
 fn remembered(survivor: &Survivor, dir: &Path) -> String {

@@ -1,6 +1,7 @@
 //! A replica with its API, from start to stop.
 
 mod announce;
+mod archive;
 mod compactor;
 mod early;
 mod error;
@@ -200,7 +201,10 @@ async fn serve_api(
     let announcing = tokio::spawn(announcing);
     tokio::spawn({
         let (api, stopping) = (Arc::clone(&api), stopping.clone());
-        async move { api.views.run(|| api.node.status(), stopping).await }
+        async move {
+            let status = || (api.node.status(), api.archive_status().behind_since);
+            api.views.run(status, stopping).await;
+        }
     });
     tokio::spawn({
         let (api, stopping) = (Arc::clone(&api), stopping.clone());
@@ -226,6 +230,9 @@ async fn serve_api(
     ending_leases.abort();
     if let Some(compacting) = compacting {
         compacting.abort();
+    }
+    if let Some(archiver) = &api.archiver {
+        tokio::task::block_in_place(|| archiver.stop());
     }
     // It may fail only now, when it writes what is left.
     let stopped = api.node.stop().await;
@@ -273,7 +280,7 @@ async fn witness(
     });
     tokio::spawn({
         let (witness, stopping) = (Arc::clone(&witness), stopping.clone());
-        let status = move || witness.replica.status();
+        let status = move || (witness.replica.status(), None);
         async move { views.run(status, stopping).await }
     });
     tracing::info!(id = %config.id, "a witness: it votes, and has no data");
@@ -291,7 +298,8 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
     expiry::watch(config, &metrics);
     metrics.add_store(reader.clone(), config.quota_bytes);
     let views = Views::new(config.id);
-    let replica = group(config, &metrics, &views).start(store)?;
+    let replica = archive::keep_log(config, group(config, &metrics, &views)).start(store)?;
+    let archiver = archive::start(config, &replica)?;
     let hub = Arc::new(Hub::new(reader.clone(), config.progress_interval));
     tokio::spawn({
         let hub = Arc::clone(&hub);
@@ -299,6 +307,7 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
     });
     Ok(Api {
         hub,
+        archiver,
         endings: Endings::default(),
         reader,
         node: Node::new(

@@ -36,7 +36,7 @@ pub use inputs::{EngineInput, TransferRequest};
 pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
-    Applied, Applier, ApplierConfig, ApplyWork, Batch, Done, Job, SourceWanted,
+    Applied, Applier, ApplierConfig, ApplyWork, Batch, Done, Export, Job, SourceWanted,
 };
 pub use machine::digests::{DigestCommand, DigestReport};
 pub use machine::replicated::Replicated;

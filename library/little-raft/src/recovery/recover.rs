@@ -26,6 +26,7 @@ use crate::identity::random;
 pub struct Recovery {
     machine_at: Option<Position>,
     first_command: Option<Bytes>,
+    cluster_id: Option<u64>,
 }
 
 impl Recovery {
@@ -35,6 +36,7 @@ impl Recovery {
         Self {
             machine_at: None,
             first_command: None,
+            cluster_id: None,
         }
     }
 
@@ -49,6 +51,12 @@ impl Recovery {
     /// can tell the time before the recovery from the time after. A crash leaves both the recovery and the command, or none.
     pub fn first_command(mut self, command: impl Into<Bytes>) -> Self {
         self.first_command = Some(command.into());
+        self
+    }
+
+    /// The id of the new cluster, in place of a random one. No other cluster may ever get it.
+    pub fn cluster_id(mut self, id: u64) -> Self {
+        self.cluster_id = Some(id);
         self
     }
 }
@@ -326,7 +334,7 @@ impl Found {
             timing: self.survivor.membership.timing,
         };
         // Random: two survivors that are both recovered, by mistake, must not become one cluster.
-        let drawn = self.around.random;
+        let drawn = recovery.cluster_id.unwrap_or(self.around.random);
         let is_other = drawn != self.survivor.cluster;
         let cluster = if is_other { drawn } else { !drawn };
         let rewrite = Rewrite {

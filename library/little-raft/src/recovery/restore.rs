@@ -10,15 +10,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Base, EntryKind, HardState, Member, Membership, Position, ReplicaId, Write,
+    Base, Codec, EntryKind, HardState, Member, Membership, Position, ReplicaId, Write,
 };
-use little_raft_wal::{Bootstrap, Options, RealDisk, Rewrite, Survivor, Wal};
+use little_raft_wal::{Options, RealDisk, Rewrite, Survivor};
 
 use super::recover::entry;
-use crate::engine::Sessions;
-use crate::error::RecoverError;
+use crate::builtin::WalStorage;
+use crate::engine::{FullSnapshot, Sessions};
+use crate::error::{RecoverError, StorageError};
+use crate::export::Replay;
 use crate::identity::{cluster_id, random};
-use crate::state_machine::LibraryState;
+use crate::runtime::staging::staged;
+use crate::state_machine::{LibraryState, StateMachine};
+use crate::storage::{Bootstrap, Storage, save};
 
 /// The position after which the log of a restored group begins.
 const BEGIN: Position = Position::new(1, 1);
@@ -31,6 +35,9 @@ pub struct Restoration {
     token: String,
     state: String,
     first_command: Option<Bytes>,
+    cluster_id: Option<u64>,
+    /// The position after which the log begins.
+    begin: Position,
 }
 
 impl Restoration {
@@ -50,6 +57,8 @@ impl Restoration {
             token: String::new(),
             state: state.to_string(),
             first_command: None,
+            cluster_id: None,
+            begin: BEGIN,
         }
     }
 
@@ -67,36 +76,52 @@ impl Restoration {
         self
     }
 
+    /// The id of the new cluster, in place of one that is made of token, members and state. Draw it at random, and give all members the
+    /// same. Nothing then checks that they have the same state and members.
+    pub fn cluster_id(mut self, id: u64) -> Self {
+        self.cluster_id = Some(id);
+        self
+    }
+
+    /// The replica whose directory is made.
+    pub fn replica(&self) -> ReplicaId {
+        self.replica
+    }
+
+    /// A hash of the token and the members. It is the id of a group that begins with them, and without a state.
+    pub fn members_hash(&self) -> u64 {
+        cluster_id(&self.token, &self.members)
+    }
+
     /// The position and library state that the state machine must have stored with its state before its replica starts, as if
     /// [`StateMachine::commit`](crate::StateMachine::commit) had been called with them.
     pub fn machine_at(&self) -> (Position, LibraryState) {
-        (BEGIN, LibraryState::new(&self.base(), &Sessions::default()))
+        (
+            self.begin,
+            LibraryState::new(&self.base(), &Sessions::default()),
+        )
     }
 
     fn base(&self) -> Base {
         Base {
-            position: BEGIN,
+            position: self.begin,
             membership: Membership::initial(self.members.iter().cloned()),
-            terms: [BEGIN].into(),
+            terms: [self.begin].into(),
         }
-    }
-
-    fn former_cluster(&self) -> u64 {
-        cluster_id(&self.token, &self.members)
     }
 
     fn cluster(&self) -> u64 {
         let command = self.first_command.as_deref().unwrap_or_default();
         let command = crc32c::crc32c(command);
         let token = format!("{}, restored from {}-{command:x}", self.token, self.state);
-        cluster_id(&token, &self.members)
+        self.cluster_id.unwrap_or(cluster_id(&token, &self.members))
     }
 
     /// The log begins after the state, in a term that nobody led.
     fn beginning(&self) -> Write {
         Write {
             number: 0,
-            hard_state: hard_state(BEGIN.index),
+            hard_state: hard_state(self.begin),
             base: Some(Box::new(self.base())),
             entries: [].into(),
         }
@@ -108,23 +133,23 @@ impl Restoration {
             Some(command) => (EntryKind::Command, command.clone()),
             None => (EntryKind::Noop, Bytes::new()),
         };
-        let position = Position::new(BEGIN.index + 1, BEGIN.term);
+        let position = Position::new(self.begin.index + 1, self.begin.term);
         // The time is the same for all.
         let entry = entry(position, kind, 0, payload);
         Write {
             number: 0,
-            hard_state: hard_state(position.index),
+            hard_state: hard_state(position),
             base: None,
             entries: [entry].into(),
         }
     }
 }
 
-fn hard_state(committed: u64) -> HardState {
+fn hard_state(committed: Position) -> HardState {
     HardState {
-        term: BEGIN.term,
+        term: committed.term,
         vote: None,
-        committed,
+        committed: committed.index,
         ..HardState::default()
     }
 }
@@ -159,31 +184,63 @@ pub fn restore_group(
     dir: impl AsRef<Path>,
     restoration: &Restoration,
 ) -> Result<u64, RecoverError> {
-    let dir = dir.as_ref().to_path_buf();
-    let replica = restoration.replica;
-    if !restoration.members.iter().any(|it| it.id == replica) {
-        return Err(RecoverError::NotAMember { replica, dir });
+    make(dir.as_ref(), restoration)?;
+    rename(dir.as_ref().into(), restoration)
+}
+
+impl<M: StateMachine> Replay<M> {
+    /// Does what [`restore_group`] does, for a group that begins with this state. It works for all machines, since the directory gets a
+    /// snapshot. The log goes on above [`position`](Self::position).
+    ///
+    /// `new` is the empty machine with which the replica will be started. If it has a [stager](StateMachine::stager), that gets the data.
+    ///
+    /// # Errors
+    /// Those of [`restore_group`], and those of both machines.
+    pub fn restore_group(
+        &self,
+        dir: impl AsRef<Path>,
+        restoration: &Restoration,
+        new: &M,
+    ) -> Result<u64, RecoverError> {
+        let at = self.position();
+        let restoration = &Restoration {
+            begin: Position::new(at.index + 1, at.term + 1),
+            ..restoration.clone()
+        };
+        // The sessions belong to clients of the old cluster. Only the time goes on.
+        let mut sessions = Sessions::default();
+        sessions.tell_time(self.time());
+        let mut snapshot = FullSnapshot {
+            sessions: sessions.to_bytes(),
+            view: self.machine().snapshot().map_err(StorageError::fatal)?,
+        };
+        let storage = make(dir.as_ref(), restoration)?;
+        let files = staged(storage.snapshots(), new);
+        save(&*files, &restoration.base(), &mut snapshot)?;
+        drop((files, storage));
+        rename(dir.as_ref().into(), restoration)
     }
-    if dir.exists() {
-        return Err(RecoverError::Exists { dir });
-    }
-    make(&dir, restoration)?;
-    rename(dir, restoration)
 }
 
 /// As if it had been started by those settings, which it is to be started by.
-fn make(dir: &Path, restoration: &Restoration) -> Result<(), RecoverError> {
-    let bootstrap = Bootstrap {
-        cluster: restoration.former_cluster(),
-        replica: restoration.replica,
+fn make(dir: &Path, restoration: &Restoration) -> Result<WalStorage, RecoverError> {
+    let replica = restoration.replica;
+    if !restoration.members.iter().any(|it| it.id == replica) {
+        let dir = dir.into();
+        return Err(RecoverError::NotAMember { replica, dir });
+    }
+    if dir.exists() {
+        return Err(RecoverError::Exists { dir: dir.into() });
+    }
+    let mut storage = WalStorage::new(dir);
+    storage.open(&Bootstrap {
+        cluster: restoration.members_hash(),
+        replica,
         initial_members: restoration.members.clone(),
         directory_id: random(),
-    };
-    let (mut wal, _) = Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap)?;
-    let beginning = restoration.beginning();
-    let appended = wal.append(&[&beginning]);
-    appended.map_err(|error| RecoverError::Storage(error.into()))?;
-    Ok(())
+    })?;
+    storage.append(&[restoration.beginning()])?;
+    Ok(storage)
 }
 
 /// To a cluster that nobody can take for another.

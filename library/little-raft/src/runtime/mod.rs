@@ -46,7 +46,9 @@ use self::scrub::Scrub;
 use self::stop::{End, panicked};
 use crate::clock;
 use crate::cluster::{Cluster, Deliver, Inbox};
-use crate::engine::{ApplyWork, Begun, EngineInput, FileWork, LogWork, ReadTask, Recording};
+use crate::engine::{
+    ApplyWork, Begun, EngineInput, Export, FileWork, LogWork, ReadTask, Recording,
+};
 use crate::error::{self, MembersError, ProposeError, ReadError, SnapshotError, StartError};
 use crate::event::{Event, Observer};
 use crate::heal::keeper::MarkKeeper;
@@ -222,6 +224,11 @@ impl<M: StateMachine> Runtime<M> {
     /// Gives the request for a snapshot to the state machine's thread. If that has ended, dropping the answer says so.
     pub(crate) fn take_snapshot(&self, answer: Answer<u64, SnapshotError>) {
         let _ = self.apply.offer(ApplyWork::Snapshot(answer), 0);
+    }
+
+    /// Gives an export to the state machine's thread. If that refuses, dropping the export's answer says so.
+    pub(crate) fn export(&self, export: Export<M>) {
+        let _ = self.apply.offer(ApplyWork::Export(export), 0);
     }
 
     /// Gives a read to the state machine's thread. Refuses it if too many wait there.

@@ -268,6 +268,10 @@ enum SortBy {
 }
 
 impl GetArgs {
+    /// Returns the request for these keys.
+    ///
+    /// # Errors
+    /// If the flags contradict each other.
     pub fn request(&self) -> Result<RangeRequest, ClientError> {
         if self.keys_only && self.count_only {
             return Err(ClientError::Usage(

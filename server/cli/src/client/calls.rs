@@ -1,5 +1,6 @@
 //! Sends requests and prints the answers.
 
+use little_raft_api::etcdserverpb::RangeResponse;
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use tonic::Response;
@@ -46,15 +47,14 @@ pub async fn put(
 pub async fn get(
     endpoints: &Endpoints,
     request: RangeRequest,
-    printer: &mut Printer,
-) -> Result<(), ClientError> {
+) -> Result<RangeResponse, ClientError> {
     let call = |channel| {
         let request = plain(&request);
         // The default limit protects from unknown servers, but the user has chosen this one.
         let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         async move { client.range(request).await.map(Response::into_inner) }
     };
-    printer.get(&endpoints.first(Kind::Read, call).await?)
+    endpoints.first(Kind::Read, call).await
 }
 
 pub async fn del(

@@ -28,11 +28,12 @@ use std::io::{self, Read};
 use std::process::{ExitCode, ExitStatus};
 
 use little_raft_api::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest,
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, StatusRequest,
+    TxnRequest,
 };
 use tokio::runtime::Runtime;
 
-pub use args::{ClientCommand, Connection, OutputFormat};
+pub use args::{ClientCommand, Connection, GetArgs, OutputFormat};
 pub use auth_calls::AuthCommand;
 pub use backup_calls::receive_backup;
 pub use check::CheckCommand;
@@ -171,10 +172,8 @@ pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), Client
                 calls::put(&endpoints, request, &mut printer).await
             }
             ClientCommand::Get(args) => {
-                let request = args.request()?;
-                printer.value_only = args.print_value_only;
-                printer.count_only = args.count_only;
-                calls::get(&endpoints, request, &mut printer).await
+                let answer = calls::get(&endpoints, args.request()?).await?;
+                print_range(connection, &args, &answer)
             }
             ClientCommand::Del(args) => calls::del(&endpoints, args.request()?, &mut printer).await,
             ClientCommand::Txn(_) => {
@@ -223,6 +222,20 @@ pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), Client
             }
         }
     })
+}
+
+/// Prints keys as `get` does.
+///
+/// # Errors
+/// If the output can't be written.
+pub fn print_range(
+    connection: &Connection,
+    args: &GetArgs,
+    answer: &RangeResponse,
+) -> Result<(), ClientError> {
+    let mut printer = Printer::new(connection.write_out, connection.hex);
+    (printer.value_only, printer.count_only) = (args.print_value_only, args.count_only);
+    printer.get(answer)
 }
 
 fn runtime() -> io::Result<Runtime> {

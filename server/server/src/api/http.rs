@@ -74,7 +74,10 @@ async fn pass_and_hold(way: State<Way>, request: Request, next: Next) -> Respons
 
 /// Returns the pages for those who watch over this server.
 fn watched_pages(api: Arc<Api>) -> Router {
-    let metrics = metrics_page(|api: &Api| (&api.metrics, api.node.status()));
+    let metrics = metrics_page(|api: &Api| {
+        api.metrics.set_archive(&api.archive_status());
+        (&api.metrics, api.node.status())
+    });
     let vars = |State(api): State<Arc<Api>>| async move {
         json_page(StatusCode::OK, &vars::vars(&api.node.status()))
     };

@@ -16,6 +16,7 @@ use little_raft_api::etcdserverpb::{
     HashResponse, MoveLeaderRequest, MoveLeaderResponse, ResponseHeader, SnapshotRequest,
     StatusRequest, StatusResponse,
 };
+use little_raft_archive::time::Utc;
 use tonic::{Request, Response, Status};
 
 use super::callers::caller;
@@ -38,6 +39,13 @@ impl Maintenance for Api {
         if self.is_out_of_space() {
             let alarm = format!("memberID:{} alarm:NOSPACE", self.id.0);
             standing.errors.push(alarm);
+        }
+        // Anybody may ask for the status, so only the log names the store and its error.
+        if let Some(since) = self.archive_status().behind_since {
+            standing.errors.push(format!(
+                "nothing was archived since {}; this member's log says why",
+                Utc(since)
+            ));
         }
         Ok(Response::new(StatusResponse {
             db_size: signed(self.reader.file_bytes()),

@@ -53,6 +53,7 @@ use little_raft_api::group::views_server::ViewsServer;
 use little_raft_api::group::witnesses_server::WitnessesServer;
 use little_raft_api::health::health_server::HealthServer;
 use little_raft_api::lock::lock_server::LockServer;
+use little_raft_archive::Archiver;
 use tokio::sync::Semaphore;
 use tonic::{Request, Status};
 
@@ -65,7 +66,7 @@ use crate::config::Access;
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::status;
-use crate::store::Reader;
+use crate::store::{Reader, Store};
 use crate::traces::Traces;
 use crate::views::Views;
 use crate::watch::Hub;
@@ -103,6 +104,8 @@ pub struct Api {
     pub views: Arc<Views>,
     /// Its store.
     pub reader: Reader,
+    /// Writes the archive, if there is one.
+    pub archiver: Option<Archiver<Store>>,
     /// Its watches.
     pub hub: Arc<Hub>,
     /// Tells calls without an end when to end.
@@ -137,6 +140,14 @@ pub struct Api {
 }
 
 impl Api {
+    /// Returns how the archive is doing. Without one, nothing is behind.
+    pub fn archive_status(&self) -> little_raft_archive::Status {
+        self.archiver
+            .as_ref()
+            .map(Archiver::status)
+            .unwrap_or_default()
+    }
+
     /// Returns the routers for all services and pages.
     pub fn routers(self: Arc<Self>) -> dispatch::Routers {
         // The port and the gateway refuse larger messages.

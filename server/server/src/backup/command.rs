@@ -9,7 +9,9 @@ use clap::{Args, Subcommand, ValueEnum};
 use little_raft_cli::client::{ClientError, Connection, print_row, receive_backup, size};
 use serde_json::json;
 
-use super::{Backup, BackupArgs, Content, RestoreArgs, RestoreError, Restored, restore};
+use super::{
+    Backup, BackupArgs, Content, Origin, PastError, RestoreArgs, RestoreError, Restored, restore,
+};
 use crate::data_dir;
 
 /// The subcommands of `snapshot`.
@@ -19,8 +21,8 @@ pub enum SnapshotCommand {
     Save(SaveArgs),
     /// Check a backup, and print a summary.
     Status(BackupArgs),
-    /// Create a data directory from a backup, or from a snapshot of etcd; run it once for each member of the new cluster, on that member's
-    /// machine.
+    /// Create a data directory from a backup, a moment of an archive, or a snapshot of etcd; run it once for each member of the new cluster,
+    /// on that member's machine.
     Restore(Box<RestoreArgs>),
 }
 
@@ -59,6 +61,9 @@ pub enum SnapshotError {
     /// The backup was not restored.
     #[error(transparent)]
     Restore(#[from] RestoreError),
+    /// The archive can't be read.
+    #[error(transparent)]
+    Past(#[from] PastError),
 }
 
 impl SnapshotError {
@@ -66,7 +71,9 @@ impl SnapshotError {
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Client(error) => error.exit_code(),
-            Self::Restore(RestoreError::Config(_)) => ExitCode::from(2),
+            Self::Restore(RestoreError::Config(_) | RestoreError::NoArchive(_)) => {
+                ExitCode::from(2)
+            }
             Self::File { source, .. } | Self::Restore(RestoreError::File { source, .. })
                 if source.kind() == io::ErrorKind::InvalidData =>
             {
@@ -91,6 +98,10 @@ pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), Snap
             let backup = Backup::open(&args).map_err(|error| of(&args.file, error))?;
             print_content(connection, &backup.content)
         }
+        SnapshotCommand::Restore(args) if args.dry_run => print(&format!(
+            "can be restored: {}; nothing was changed\n",
+            super::check(&args)?
+        )),
         SnapshotCommand::Restore(args) => print(&restored(&restore(&args)?)),
     }
 }
@@ -168,19 +179,34 @@ fn restored(restored: &Restored) -> String {
         cluster,
         data_dir,
         revision,
-        continues,
+        origin,
     } = restored;
     let dir = data_dir.display();
-    let note = if *continues { REVISIONS_CONTINUE } else { "" };
+    let (others, note) = match origin {
+        Origin::Backup => ("from the same file by the same flags".into(), ""),
+        Origin::Etcd => (
+            "from the same file by the same flags".into(),
+            REVISIONS_CONTINUE,
+        ),
+        Origin::Archive { history, .. } => (
+            format!("by the same flags, but with `--history {history}` in place of a moment"),
+            "",
+        ),
+    };
+    let moment = match origin {
+        Origin::Archive { moment, .. } => format!("It has the keys of {moment}.\n"),
+        _ => String::new(),
+    };
     format!(
         "restored: {:x} of cluster {cluster:x}, in {dir}, which begins with revision {revision}\n\
-         Restore the other members from the same file by the same flags, then start all:\n  \
+         {moment}\
+         Restore the other members {others}, then start all:\n  \
            little-raft serve --data-dir {dir} ...\n{note}",
         id.0
     )
 }
 
-fn print(text: &str) -> Result<(), SnapshotError> {
+pub(super) fn print(text: &str) -> Result<(), SnapshotError> {
     let printed = io::stdout().write_all(text.as_bytes());
     Ok(printed.map_err(ClientError::from)?)
 }

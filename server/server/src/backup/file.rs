@@ -63,7 +63,7 @@ pub fn write(view: &mut StoreView, out: &mut dyn Write) -> io::Result<()> {
 /// The arguments that name a backup.
 #[derive(Args, Clone, Debug)]
 pub struct BackupArgs {
-    /// Backup file. It can be a snapshot of etcd 3.4 to 3.7, too.
+    /// Backup file. It can be a snapshot of etcd 3.4 to 3.7, too. `restore` also takes the URL of an archive.
     pub file: PathBuf,
     /// Accept a file without a SHA-256 at its end: a copy of member/snap/db from the data directory of an etcd that was
     /// stopped

@@ -1,11 +1,15 @@
-//! Backups of the store in a file: saved from a running replica, checked, and restored into a new cluster.
+//! Backups of the store in a file, and its past in an archive: saved from a running replica, checked, and restored into a new cluster.
 
+mod archive;
 pub mod bump;
 mod command;
 pub mod etcd;
 pub mod file;
+mod past;
 mod restore;
 
+pub use archive::{ArchiveCommand, look};
 pub use command::{SnapshotCommand, SnapshotError, run};
 pub use file::{Backup, BackupArgs, Content};
-pub use restore::{RestoreArgs, RestoreError, Restored, restore};
+pub use past::{PastArgs, PastError};
+pub use restore::{Origin, RestoreArgs, RestoreError, Restored, check, restore};

@@ -1,4 +1,4 @@
-//! Restores a backup into the data directory of one member of a new cluster.
+//! Restores a backup, or a moment of an archive, into the data directory of one member of a new cluster.
 //!
 //! The backup lacks what the old cluster acknowledged after the backup was saved. So the new cluster is another one.
 //! Its revisions rise above all that the old cluster may have shown, and earlier revisions can't be read any more
@@ -10,17 +10,16 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{env, io};
 
 use clap::Args;
-use little_raft::StateMachine;
 use little_raft::recovery::{Restoration, restore_group};
-use little_raft::state_machine::LibraryState;
-use little_raft::{Position, ReplicaId};
+use little_raft::{ReplicaId, StateMachine};
+use little_raft_archive::{Branch, HistoryId};
 
 use super::bump::{self, BUMP, BUMP_MAX};
-use super::{Backup, BackupArgs};
+use super::{Backup, BackupArgs, PastArgs, PastError};
 use crate::config::{ConfigError, MemberArgs};
 use crate::data_dir::{self, log_dir, store_file};
 use crate::store::{Store, StoreError};
@@ -45,6 +44,36 @@ pub struct RestoreArgs {
     /// Accepted for compatibility with etcdutl; it is always on.
     #[arg(long)]
     pub mark_compacted: bool,
+    /// The moment, if the backup is an archive.
+    #[command(flatten)]
+    pub moment: PastArgs,
+    /// History that the restore of the first member has opened and printed. The other members get it in place of a moment.
+    #[arg(long, value_name = "ID", conflicts_with_all = ["at", "revision", "from_history"])]
+    pub history: Option<HistoryId>,
+    /// Only prove that the restore works: read and check all that it needs, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+impl RestoreArgs {
+    /// Returns the URL of the archive, if the backup is one.
+    fn archive_url(&self) -> Result<Option<&str>, RestoreError> {
+        let source = &self.backup.file;
+        match source
+            .to_str()
+            .filter(|it| it.contains("://") || source.is_dir())
+        {
+            None if self.moment.is_given() || self.history.is_some() => {
+                Err(RestoreError::NoArchive(source.clone()))
+            }
+            url => Ok(url),
+        }
+    }
+
+    fn of_file(&self, source: io::Error) -> RestoreError {
+        let path = self.backup.file.clone();
+        RestoreError::File { path, source }
+    }
 }
 
 /// The name of a temporary directory, or its ending.
@@ -65,6 +94,12 @@ pub enum RestoreError {
         /// The error.
         source: io::Error,
     },
+    /// A moment was chosen, and the backup is no archive.
+    #[error("{} is no archive, so it has no moments; an archive is a URL like s3://bucket/prefix, or a directory", .0.display())]
+    NoArchive(PathBuf),
+    /// The archive can't give the moment.
+    #[error(transparent)]
+    Past(#[from] PastError),
     /// The data directory has something in it.
     #[error("{} exists already and isn't empty; name a new data directory", .0.display())]
     Exists(PathBuf),
@@ -95,8 +130,39 @@ pub struct Restored {
     pub data_dir: PathBuf,
     /// The first revision of the new cluster.
     pub revision: i64,
-    /// Whether the revisions are those of etcd. Then watches go on, if etcd has taken no write since the backup.
-    pub continues: bool,
+    /// Where its data came from.
+    pub origin: Origin,
+}
+
+/// The origin of a restored member's data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// A file. Its revisions were raised.
+    Backup,
+    /// A snapshot of etcd, whose revisions stay. Watches go on, if etcd has taken no write since.
+    Etcd,
+    /// A moment of an archive.
+    Archive {
+        /// The moment, in words.
+        moment: String,
+        /// The history of the new cluster.
+        history: HistoryId,
+    },
+}
+
+/// Reads and checks all that a restore needs, and says what it would bring back.
+///
+/// # Errors
+/// If the backup or the moment can't be restored.
+pub fn check(args: &RestoreArgs) -> Result<String, RestoreError> {
+    let Some(url) = args.archive_url()? else {
+        let backup = Backup::open(&args.backup).map_err(|it| args.of_file(it))?;
+        return Ok(format!("revision {}", backup.content.summary.revision));
+    };
+    Ok(args
+        .moment
+        .replay(url, args.history, &env::temp_dir())?
+        .describe())
 }
 
 /// Creates a data directory from a backup.
@@ -105,39 +171,92 @@ pub struct Restored {
 /// If there is something in the data directory, or it can't be created from this backup with these settings. A failed
 /// restore leaves no data directory.
 pub fn restore(args: &RestoreArgs) -> Result<Restored, RestoreError> {
-    let (own, initial_members) = args.member.initial_members()?;
+    let (own, members) = args.member.initial_members()?;
     let default_dir = || args.member.default_data_dir();
     let data_dir = args.data_dir.clone().unwrap_or_else(default_dir);
-    let of_file = |source| RestoreError::File {
-        path: args.backup.file.clone(),
-        source,
+    let member = |state: &str| {
+        let members = members.iter().map(|it| (it.id, &it.peer_address));
+        Restoration::new(own.id, members, state).cluster_token(&args.member.initial_cluster_token)
     };
-    let backup = Backup::open(&args.backup).map_err(of_file)?;
-    let usual = if backup.is_etcds() { None } else { Some(BUMP) };
-    let bump = args.bump_revision.or(usual);
-    let summary = backup.content.summary;
-    let initial_members = initial_members
-        .into_iter()
-        .map(|it| (it.id, it.peer_address));
-    let state = format!("{:x}-{:x}", summary.revision, summary.hash);
-    let mut restoration = Restoration::new(own.id, initial_members, state)
-        .cluster_token(&args.member.initial_cluster_token);
-    if let Some(by) = bump {
-        restoration = restoration.first_command(bump::raise(by));
-    }
+    let url = args.archive_url()?;
     let unfinished = begin(&data_dir)?;
-    let cluster = restore_group(log_dir(&unfinished), &restoration)?;
-    let mut store = Store::open(&store_file(&unfinished))?;
-    fill(&mut store, backup, restoration.machine_at()).map_err(of_file)?;
-    drop(store);
+    let made = match url {
+        Some(url) => from_archive(args, url, member(""), &unfinished),
+        None => from_file(args, member, &unfinished),
+    };
+    // The first error says what went wrong.
+    let (cluster, revision, origin) =
+        made.inspect_err(|_| drop(fs::remove_dir_all(&unfinished)))?;
     finish(&unfinished, &data_dir)?;
     Ok(Restored {
         id: own.id,
         cluster,
         data_dir,
-        revision: summary.revision.saturating_add_unsigned(bump.unwrap_or(0)),
-        continues: bump.is_none(),
+        revision,
+        origin,
     })
+}
+
+/// The new cluster's id, its first revision, and the origin of its data.
+type Made = (u64, i64, Origin);
+
+fn from_file(
+    args: &RestoreArgs,
+    member: impl Fn(&str) -> Restoration,
+    dir: &Path,
+) -> Result<Made, RestoreError> {
+    let backup = Backup::open(&args.backup).map_err(|it| args.of_file(it))?;
+    let usual = if backup.is_etcds() { None } else { Some(BUMP) };
+    let (bump, summary) = (args.bump_revision.or(usual), backup.content.summary);
+    let mut member = member(&format!("{:x}-{:x}", summary.revision, summary.hash));
+    if let Some(by) = bump {
+        member = member.first_command(bump::raise(by));
+    }
+    let cluster = make(args, dir, &member, |store| backup.restore(store))?;
+    let revision = summary.revision.saturating_add_unsigned(bump.unwrap_or(0));
+    Ok((
+        cluster,
+        revision,
+        bump.map_or(Origin::Etcd, |_| Origin::Backup),
+    ))
+}
+
+fn from_archive(
+    args: &RestoreArgs,
+    url: &str,
+    member: Restoration,
+    dir: &Path,
+) -> Result<Made, RestoreError> {
+    let old = args.moment.replay(url, args.history, dir)?;
+    let headroom = args.bump_revision.unwrap_or(BUMP);
+    let branch = old.past.branch(&member, old.revision(), headroom);
+    let Branch {
+        id: history,
+        revision,
+    } = branch.map_err(PastError::from)?;
+    let raise = bump::raise(revision.saturating_sub(old.revision()));
+    let member = member.cluster_id(history.0).first_command(raise);
+    let cluster = make(args, dir, &member, |store| old.copy_into(store))?;
+    let moment = old.describe();
+    Ok((
+        cluster,
+        revision.cast_signed(),
+        Origin::Archive { moment, history },
+    ))
+}
+
+/// Makes the log and the store of a member in `dir`, and returns its cluster's id.
+fn make(
+    args: &RestoreArgs,
+    dir: &Path,
+    member: &Restoration,
+    fill: impl FnOnce(&mut Store) -> io::Result<()>,
+) -> Result<u64, RestoreError> {
+    let cluster = restore_group(log_dir(dir), member)?;
+    let (mut store, (position, library)) = (Store::open(&store_file(dir))?, member.machine_at());
+    let filled = fill(&mut store).and_then(|()| store.commit(position, &library));
+    filled.map_err(|it| args.of_file(it))?;
+    Ok(cluster)
 }
 
 /// Creates the temporary directory. The files of an earlier attempt are removed.
@@ -175,11 +294,6 @@ fn holds_something(dir: &Path) -> bool {
         Ok(mut entries) => entries.any(|it| it.map_or(true, |it| !is_ours(&it.file_name()))),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
-}
-
-fn fill(store: &mut Store, backup: Backup, at: (Position, LibraryState)) -> io::Result<()> {
-    backup.restore(store)?;
-    store.commit(at.0, &at.1)
 }
 
 /// Gives the complete directory its final name. The files in it are flushed already, but their names are not.

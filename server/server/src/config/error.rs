@@ -177,4 +177,7 @@ pub enum ConfigError {
     /// The volume of the data directory is missing.
     #[error("{0}")]
     NoVolume(String),
+    /// The archive's URL or key can't be used.
+    #[error("{0}")]
+    Archive(String),
 }

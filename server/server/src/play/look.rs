@@ -52,6 +52,7 @@ pub fn replica(raft: &Raft, now: Now, condition: Condition) -> Replica {
         timer: timer(raft, now),
         followers: raft.followers().map(follower).collect(),
         figures: None,
+        archive_behind_since: None,
     }
 }
 

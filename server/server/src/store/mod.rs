@@ -246,6 +246,11 @@ impl Store {
         self.reader.clone()
     }
 
+    /// Returns the revision of the last applied command, also before its batch is committed.
+    pub fn revision(&self) -> u64 {
+        self.shared().read().revision.unsigned_abs()
+    }
+
     /// Makes everything committed durable, and removes what was compacted.
     ///
     /// # Errors

@@ -95,8 +95,13 @@ impl Views {
         (past, now)
     }
 
-    /// Looks at the replica whenever something has happened, until it has stopped or `stopping` is set.
-    pub async fn run(&self, status: impl Fn() -> Status, mut stopping: watch::Receiver<bool>) {
+    /// Looks at the replica whenever something has happened, until it has stopped or `stopping` is set. `status` also says since when the archive
+    /// is behind.
+    pub async fn run(
+        &self,
+        status: impl Fn() -> (Status, Option<SystemTime>),
+        mut stopping: watch::Receiver<bool>,
+    ) {
         tokio::select! {
             () = self.look(status) => {}
             _ = stopping.wait_for(|stop| *stop) => {}
@@ -104,7 +109,7 @@ impl Views {
         self.is_over.send_replace(true);
     }
 
-    async fn look(&self, status: impl Fn() -> Status) {
+    async fn look(&self, status: impl Fn() -> (Status, Option<SystemTime>)) {
         loop {
             let is_watched = self.moments.watchers() > 0;
             self.is_watched.store(is_watched, Ordering::Relaxed);
@@ -112,7 +117,9 @@ impl Views {
                 false => self.has_events.notified().await,
                 true => drop(tokio::time::timeout(INTERVAL, self.has_events.notified()).await),
             }
-            let status = status();
+            let (status, behind_since) = status();
+            let behind_since =
+                behind_since.and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok());
             let (events, figures) = {
                 let mut noted = lock(&self.noted);
                 let figures = noted.measured.figures(status.committed);
@@ -122,6 +129,7 @@ impl Views {
                 time: now(),
                 replicas: vec![Replica {
                     figures,
+                    archive_behind_since: behind_since.map(|it| it.as_secs_f64() * 1e3),
                     ..seen(&status)
                 }],
                 messages: Vec::new(),

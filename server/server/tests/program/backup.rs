@@ -14,14 +14,14 @@ use crate::terminal::terminal;
 
 const BUMP: i64 = 1_000_000_000;
 
-fn said(args: &[&str]) -> (Option<i32>, String, String) {
+pub fn said(args: &[&str]) -> (Option<i32>, String, String) {
     let ended = ctl(args);
     let (out, error) = (text(&ended.stdout), text(&ended.stderr));
     (ended.status.code(), out, error)
 }
 
 /// Returns the flags that define a server's identity and its data directory.
-fn identity(server: &Server) -> Vec<String> {
+pub fn identity(server: &Server) -> Vec<String> {
     let flags = [
         "--name",
         "--initial-cluster",
@@ -61,7 +61,7 @@ fn shown_in_terminal(args: &[&str]) -> String {
     text(&shown[..length])
 }
 
-fn remove_data(server: &Server) {
+pub fn remove_data(server: &Server) {
     fs::remove_dir_all(server.flag("--data-dir")).expect("it is there");
 }
 

@@ -2,6 +2,7 @@
 //!
 //! They are one program, because each one takes long to link. Those in `load` keep a machine busy, and have their own.
 
+mod archive;
 mod auth;
 mod backup;
 mod bad_input;

@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const ROOT: &str = "Authorization: Basic cm9vdDpzZWNyZXQ=\r\n";
 
 /// Returns the moments as they come, for as long as there are any.
-fn frames(address: &str, headers: &str) -> impl Iterator<Item = Frame> {
+pub fn frames(address: &str, headers: &str) -> impl Iterator<Item = Frame> {
     let mut stream = TcpStream::connect(address).expect("the page is served");
     let timeout = stream.set_read_timeout(Some(TIMEOUT));
     timeout.expect("a timeout can be set");

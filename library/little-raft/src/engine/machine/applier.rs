@@ -99,7 +99,12 @@ pub enum ApplyWork<M: StateMachine> {
     Snapshot(Answer<u64, SnapshotError>),
     /// A snapshot was saved, or could not be: the next may be taken.
     Saved(Option<Base>),
+    /// A user wants entries, or a view of the state.
+    Export(Export<M>),
 }
+
+/// Takes entries or a view from the applier, and answers its user.
+pub type Export<M> = Box<dyn FnOnce(&Applier<M>) + Send>;
 
 /// Waiting users, each with the index of its entry, in rising order.
 pub type Waiting<R> = VecDeque<(u64, Waiter<R>)>;
@@ -262,6 +267,7 @@ impl<M: StateMachine> Applier<M> {
                 // The next may have been due for long: nothing else asks, if nothing more is applied.
                 done.job = self.snapshot_if_due();
             }
+            ApplyWork::Export(export) => export(self),
         }
         Ok(done)
     }
@@ -328,6 +334,28 @@ impl<M: StateMachine> Applier<M> {
             )),
             false => Ok(entries),
         }
+    }
+
+    /// Reads applied entries from `first` on, and none behind `last`. There may be none.
+    pub(crate) fn applied_entries(
+        &self,
+        first: u64,
+        last: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<LogEntry>, StorageError> {
+        // A skipped entry is about to leave the log. Whoever applied it would fail.
+        if first <= self.state.last_skipped() {
+            return Err(StorageError::Compacted("an entry was skipped".into()));
+        }
+        match last.min(self.applied().index) {
+            last if last < first => Ok(Vec::new()),
+            last => self.reader.entries(first, last, bytes_max),
+        }
+    }
+
+    /// Returns a view of all that is applied.
+    pub(crate) fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
+        self.state.snapshot()
     }
 
     fn apply_batch(&mut self, batch: Batch<M::Response>) -> Result<Applied, StopReason> {

@@ -71,6 +71,11 @@ impl<M: StateMachine> Replicated<M> {
         self.sessions.last_skipped()
     }
 
+    /// The time of the last command, in nanoseconds since 1970.
+    pub fn time(&self) -> u64 {
+        self.sessions.time()
+    }
+
     /// Whether the machine keeps itself.
     pub fn is_durable(&self) -> bool {
         self.is_durable

@@ -73,6 +73,11 @@ impl Sessions {
         self.time
     }
 
+    /// The latest time that an entry had.
+    pub fn time(&self) -> u64 {
+        self.time
+    }
+
     /// A session begins at `index`. Of more than `most`, the one used least recently is forgotten.
     pub fn register(&mut self, index: u64, most: usize) {
         let known = Known {

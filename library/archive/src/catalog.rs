@@ -1,0 +1,69 @@
+//! Finds the objects of a history. Objects with other names are not ours, and are passed over.
+
+use object_store::ObjectMeta;
+
+use crate::bucket::Bucket;
+use crate::error::{ArchiveError, Result};
+use crate::names::{HistoryId, SegmentName, SnapshotName};
+use crate::segment::{End, Segment};
+
+impl Bucket {
+    /// Returns the snapshots, oldest first.
+    pub fn snapshots(&self, history: HistoryId) -> Result<Vec<SnapshotName>> {
+        self.names(&history.snapshots(), SnapshotName::parse)
+    }
+
+    /// Returns the folders with the segments of an hour, oldest first. It leaves out the hours before that of the segment `first`.
+    pub fn hours(&self, history: HistoryId, first: SegmentName) -> Result<Vec<String>> {
+        let (first, mut hours) = (first.folder(history), Vec::new());
+        for day in self.folders(&history.log())? {
+            if day >= first || first.starts_with(&day) {
+                hours.extend(self.folders(&day)?);
+            }
+        }
+        hours.retain(|hour| *hour >= first);
+        Ok(hours)
+    }
+
+    /// Returns the segments of an hour, oldest first.
+    pub fn segments(&self, hour: &str) -> Result<Vec<SegmentName>> {
+        self.names(hour, SegmentName::parse)
+    }
+
+    /// Returns the end of a history, if it has a segment. Damaged segments are passed over: one of them must not stop all restores.
+    pub fn end(&self, history: HistoryId) -> Result<Option<End>> {
+        let first_whole = |segments: Vec<SegmentName>| {
+            let mut ends = segments
+                .into_iter()
+                .rev()
+                .map(|it| self.end_of(history, it));
+            ends.find(|end| !matches!(end, Err(ArchiveError::Damaged { .. })))
+        };
+        for day in self.folders(&history.log())?.iter().rev() {
+            for hour in self.folders(day)?.iter().rev() {
+                if let Some(end) = first_whole(self.segments(hour)?) {
+                    return end.map(Some);
+                }
+            }
+        }
+        first_whole(vec![SegmentName::BEGIN]).transpose()
+    }
+
+    pub fn end_of(&self, history: HistoryId, segment: SegmentName) -> Result<End> {
+        Ok(self.read::<Segment>(&segment.path(history))?.end)
+    }
+
+    pub fn names<N: Ord>(&self, folder: &str, parse: fn(&str) -> Option<N>) -> Result<Vec<N>> {
+        Ok(parsed(&self.list(folder)?, parse))
+    }
+}
+
+/// Returns the names of these objects, in order.
+pub(crate) fn parsed<N: Ord>(objects: &[ObjectMeta], parse: fn(&str) -> Option<N>) -> Vec<N> {
+    let names = objects
+        .iter()
+        .filter_map(|it| parse(it.location.filename()?));
+    let mut names: Vec<N> = names.collect();
+    names.sort();
+    names
+}

@@ -1,0 +1,133 @@
+//! What can go wrong with an archive.
+
+use std::io;
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use little_raft::error::{ReadError, RecoverError};
+use little_raft::export::ExportError;
+
+use crate::HistoryId;
+use crate::time::Utc;
+
+pub(crate) type Result<T, E = ArchiveError> = std::result::Result<T, E>;
+
+/// The error of an archive.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ArchiveError {
+    /// The URL names no store.
+    #[error("{url} can't be an archive: {reason}")]
+    Url {
+        /// The URL.
+        url: String,
+        /// What is wrong with it, or with the variables for it.
+        reason: String,
+    },
+    /// The key file can't be used.
+    #[error("the key file {} can't be used: {reason}", path.display())]
+    KeyFile {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// The store can't be reached, or refuses.
+    #[error("the store of {url} fails: {reason}")]
+    Store {
+        /// The archive.
+        url: String,
+        /// The store's own words.
+        reason: String,
+    },
+    /// The archive has another key, or none.
+    #[error("{0}")]
+    OtherKey(&'static str),
+    /// An object is missing, or is not as it was written.
+    #[error("the object {object} of the archive {what}")]
+    Damaged {
+        /// Its name behind the archive's URL.
+        object: String,
+        /// What is wrong with it.
+        what: String,
+    },
+    /// A snapshot can't be loaded.
+    #[error(
+        "{source}; if this snapshot is damaged, remove the object {object}, and the snapshot before it is used"
+    )]
+    Snapshot {
+        /// The name of the object that describes the snapshot.
+        object: String,
+        /// The error.
+        source: io::Error,
+    },
+    /// The archive has no snapshot.
+    #[error("nothing is archived at {0}; is that the URL that the group has?")]
+    Empty(String),
+    /// No history has the moment.
+    #[error("the archive doesn't have this moment: {0}; `archive list` shows what it has")]
+    NoSuchMoment(String),
+    /// Entries before the moment are missing.
+    #[error(
+        "history {history} has a gap after '{}', {}; name a moment outside of the gap",
+        Utc(*after),
+        until.map_or("and no snapshot behind it".into(), |it| format!("and goes on at '{}'", Utc::after(it)))
+    )]
+    Gap {
+        /// The history.
+        history: HistoryId,
+        /// The last moment before the gap.
+        after: SystemTime,
+        /// The first moment behind the gap, if there is one.
+        until: Option<SystemTime>,
+    },
+    /// Two groups have written at that time.
+    #[error(
+        "the histories {0} and {1} both have this moment; choose one with --from-history, after a look at `archive list`"
+    )]
+    Ambiguous(HistoryId, HistoryId),
+    /// The archive has no such history.
+    #[error("the archive has no history {0}; `archive list` shows those that it has")]
+    NoSuchHistory(HistoryId),
+    /// The history was not opened by a restore.
+    #[error(
+        "history {0} began with no restore, so no member can be restored for it; to go back to a moment in it, use --from-history"
+    )]
+    NotRestored(HistoryId),
+    /// The history was opened for another group.
+    #[error(
+        "history {0} was opened for other members, or for another cluster token; give each member the same"
+    )]
+    OtherMembers(HistoryId),
+    /// Another member of this group was restored already.
+    #[error(
+        "another of these members was restored already, and has opened history {0}: restore this one with `--history {0}` in place of \
+         the moment; to choose another moment, begin again with that member"
+    )]
+    Opened(HistoryId),
+    /// The state machine fails in a replay.
+    #[error("the archived entries can't be applied: {0}")]
+    Replay(io::Error),
+    /// The directory of a restored replica can't be made.
+    #[error(transparent)]
+    Directory(#[from] RecoverError),
+    /// The replica gives no entries, or no snapshot.
+    #[error(transparent)]
+    Export(#[from] ExportError),
+    /// The replica can't confirm what is committed.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The writer has to look at the archive again, and goes on from what it finds.
+    #[error("{0}")]
+    Interrupted(&'static str),
+    /// The system refuses a thread, randomness, or a file.
+    #[error("the system refuses: {0}")]
+    System(#[from] io::Error),
+}
+
+impl ArchiveError {
+    pub(crate) fn damaged(object: &str, what: impl Into<String>) -> Self {
+        let (object, what) = (object.into(), what.into());
+        Self::Damaged { object, what }
+    }
+}

@@ -1,0 +1,145 @@
+//! Each group writes a history of its own. So what a restored group writes never mixes with what its origin wrote after that moment.
+
+use std::time::SystemTime;
+
+use little_raft::ReplicaId;
+use little_raft_core::codec_struct;
+
+use crate::Archive;
+use crate::bucket::Bucket;
+use crate::error::{ArchiveError, Result};
+use crate::names::{HISTORIES, HistoryId, SnapshotName};
+use crate::seal::random;
+use crate::time::nanos;
+
+/// The object with which a history is opened. It never changes, and is never removed.
+#[derive(Clone, Debug)]
+pub(crate) struct History {
+    /// Histories are numbered in the order in which they were opened.
+    pub number: u64,
+    pub id: HistoryId,
+    /// The id of the cluster that writes it.
+    pub cluster: u64,
+    pub opened: u64,
+    /// The revision with which it begins, or zero if that is not known.
+    pub revision: u64,
+    /// Its origin, if a restore has opened it.
+    pub origin: Option<Origin>,
+}
+
+/// All that the members of a restored group must have in common.
+#[derive(Clone, Debug)]
+pub(crate) struct Origin {
+    pub history: HistoryId,
+    pub snapshot: SnapshotName,
+    /// The last entry that was replayed.
+    pub index: u64,
+    /// The moment that this entry stands for.
+    pub time: u64,
+    /// A hash of the token and the members.
+    pub members: u64,
+    /// The member that was restored first.
+    pub first: ReplicaId,
+}
+
+codec_struct! {
+    History { number, id, cluster, opened, revision, origin }
+    Origin { history, snapshot, index, time, members, first }
+}
+
+/// A history that was opened for a restored or recovered group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Branch {
+    /// Its id. The number in it must become the id of the new cluster.
+    pub id: HistoryId,
+    /// The revision with which the group must go on. It is above those of all other histories.
+    pub revision: u64,
+}
+
+impl History {
+    /// Describes the history that comes after these, for a cluster that gets its id from it.
+    pub fn after(histories: &[Self]) -> Result<Self> {
+        let id = u64::from_le_bytes(random()?);
+        Ok(Self {
+            number: histories.last().map_or(1, |it| it.number + 1),
+            id: HistoryId(id),
+            cluster: id,
+            opened: nanos(SystemTime::now()),
+            revision: 0,
+            origin: None,
+        })
+    }
+
+    pub fn path(&self) -> String {
+        path(self.number)
+    }
+
+    pub fn branch(&self) -> Branch {
+        let Self { id, revision, .. } = *self;
+        Branch { id, revision }
+    }
+}
+
+fn path(number: u64) -> String {
+    format!("{HISTORIES}/{number:06}")
+}
+
+impl Bucket {
+    /// Returns all histories, oldest first.
+    pub fn histories(&self) -> Result<Vec<History>> {
+        let numbers = self.names(HISTORIES, |name| name.parse().ok())?;
+        numbers.into_iter().map(|it| self.read(&path(it))).collect()
+    }
+
+    /// Opens a history whose revisions begin `headroom` above `revision`, and above those of all other histories.
+    pub fn open_history(
+        &self,
+        origin: Option<Origin>,
+        revision: u64,
+        headroom: u64,
+    ) -> Result<Branch> {
+        // Of two who do this at once, only one creates the next number. The other one then sees that history's revision.
+        loop {
+            let (histories, mut highest) = (self.histories()?, revision);
+            for other in &histories {
+                let end = self.end(other.id)?;
+                if end.is_none() && origin.as_ref().is_some_and(|it| it.is_late_for(other)) {
+                    return Err(ArchiveError::Opened(other.id));
+                }
+                highest = end
+                    .map_or(0, |it| it.revision)
+                    .max(other.revision)
+                    .max(highest);
+            }
+            let history = History {
+                revision: highest.saturating_add(headroom),
+                origin: origin.clone(),
+                ..History::after(&histories)?
+            };
+            if self.create(&history.path(), &history)? {
+                return Ok(history.branch());
+            }
+        }
+    }
+}
+
+impl Origin {
+    /// Whether another member of the same group has opened this history. Two histories would make two clusters that refuse each other.
+    fn is_late_for(&self, history: &History) -> bool {
+        let other = history.origin.as_ref();
+        other.is_some_and(|it| it.members == self.members && it.first != self.first)
+    }
+}
+
+impl Archive {
+    /// Opens a history for a group that is about to be [recovered](little_raft::recovery::recover_group). Its revisions begin `headroom` above
+    /// `revision`, and above those of all other histories.
+    ///
+    /// A group without revisions needn't call this. Its [`Archiver`](crate::Archiver) opens a history by itself.
+    ///
+    /// # Errors
+    /// If the store fails, or has another key.
+    pub fn open_history(&self, revision: u64, headroom: u64) -> Result<Branch> {
+        self.bucket.open_history(None, revision, headroom)
+    }
+}

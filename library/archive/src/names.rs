@@ -1,0 +1,120 @@
+//! The names of objects. They show the day to a person, and tell a reader all that it needs to choose objects.
+
+use std::fmt;
+use std::str::FromStr;
+
+use chrono::NaiveDateTime;
+use little_raft_core::codec_struct;
+
+use crate::time::calendar;
+
+/// The folder that has one object for each history.
+pub(crate) const HISTORIES: &str = "histories";
+const TIME: &str = "%FT%H%M%S%.9fZ";
+
+/// The name of a history: of all that one group has written. It is random, and is written as 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct HistoryId(pub u64);
+
+/// A segment's name follows from the segment before it. So two writers that both want to go on choose the same, and only one can create it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SegmentName {
+    pub number: u64,
+    /// The time at which the segment before it ends.
+    pub from: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SnapshotName {
+    /// The first moment that can be restored from the snapshot.
+    pub time: u64,
+    /// The number of the segment with which a replay begins.
+    pub segment: u64,
+    /// The state machine's revision at that moment.
+    pub revision: u64,
+}
+
+codec_struct! {
+    HistoryId { 0 }
+    SegmentName { number, from }
+    SnapshotName { time, segment, revision }
+}
+
+impl HistoryId {
+    pub(crate) fn log(self) -> String {
+        format!("{self}/log")
+    }
+
+    pub(crate) fn snapshots(self) -> String {
+        format!("{self}/snapshots")
+    }
+
+    pub(crate) fn parts(self) -> String {
+        format!("{self}/parts")
+    }
+
+    /// The folder with the parts of the snapshot that was begun at this time.
+    pub(crate) fn parts_of(self, begun: u64) -> String {
+        format!("{}/{}", self.parts(), calendar(begun).format(TIME))
+    }
+}
+
+impl fmt::Display for HistoryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl FromStr for HistoryId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let id = u64::from_str_radix(text, 16).map(Self);
+        id.map_err(|_| "a history has 16 hexadecimal digits, as `archive list` shows them")
+    }
+}
+
+impl SegmentName {
+    /// The first segment of a history. Nothing is before it, so it has no time.
+    pub const BEGIN: Self = Self { number: 0, from: 0 };
+
+    /// The folder of its hour.
+    pub fn folder(self, history: HistoryId) -> String {
+        format!("{}/{}", history.log(), calendar(self.from).format("%F/%H"))
+    }
+
+    pub fn path(self, history: HistoryId) -> String {
+        if self == Self::BEGIN {
+            return format!("{}/begin", history.log());
+        }
+        let from = calendar(self.from).format(TIME);
+        format!("{}/{from}_{}", self.folder(history), self.number)
+    }
+
+    pub fn parse(file: &str) -> Option<Self> {
+        let (from, number) = file.split_once('_')?;
+        let (from, number) = (time(from)?, number.parse().ok()?);
+        Some(Self { number, from })
+    }
+}
+
+impl SnapshotName {
+    pub fn path(self, history: HistoryId) -> String {
+        let (folder, time) = (history.snapshots(), calendar(self.time).format(TIME));
+        format!("{folder}/{time}_{}_{}", self.segment, self.revision)
+    }
+
+    pub fn parse(file: &str) -> Option<Self> {
+        let mut fields = file.splitn(3, '_');
+        Some(Self {
+            time: time(fields.next()?)?,
+            segment: fields.next()?.parse().ok()?,
+            revision: fields.next()?.parse().ok()?,
+        })
+    }
+}
+
+fn time(text: &str) -> Option<u64> {
+    let time = NaiveDateTime::parse_from_str(text, TIME).ok()?;
+    time.and_utc().timestamp_nanos_opt()?.try_into().ok()
+}

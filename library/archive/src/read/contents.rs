@@ -1,0 +1,200 @@
+//! What an archive has: its histories, and the moments of each that can be restored.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::time::SystemTime;
+
+use crate::Archive;
+use crate::error::{ArchiveError, Result};
+use crate::history::History;
+use crate::names::{HistoryId, SegmentName, SnapshotName};
+use crate::time::{Utc, moment};
+
+/// All histories of an archive, oldest first. As text, it is a list for people.
+#[derive(Clone, Debug)]
+pub struct Contents(pub Vec<Overview>);
+
+/// The overview of one history.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Overview {
+    /// The history.
+    pub id: HistoryId,
+    /// The id of the cluster that writes it.
+    pub cluster: u64,
+    /// The history and the moment from which it was restored, if it was.
+    pub origin: Option<(HistoryId, SystemTime)>,
+    /// The times that can be restored, oldest first. There is a gap between each two.
+    pub spans: Vec<Span>,
+    /// Whether there is a gap after the last span, too.
+    pub ends_with_gap: bool,
+    /// The number of its snapshots.
+    pub snapshots: usize,
+    /// The size of its objects in bytes.
+    pub bytes: u64,
+}
+
+/// A time of which each moment can be restored.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Span {
+    /// The first and the last moment, by the group's clock.
+    pub moments: RangeInclusive<SystemTime>,
+    /// The revisions at these moments. They are zero for a machine without revisions.
+    pub revisions: RangeInclusive<u64>,
+}
+
+impl Archive {
+    /// Lists the archive. This goes by the names of objects: only a [replay](Self::replay) proves that they are undamaged.
+    ///
+    /// # Errors
+    /// If the store fails, has another key, or has no history.
+    pub fn contents(&self) -> Result<Contents> {
+        let histories = self.bucket.histories()?;
+        if histories.is_empty() {
+            return Err(ArchiveError::Empty(self.bucket.url.to_string()));
+        }
+        let overviews = histories.iter().map(|it| self.overview(it));
+        overviews.collect::<Result<_>>().map(Contents)
+    }
+
+    fn overview(&self, history: &History) -> Result<Overview> {
+        let (id, snapshots) = (history.id, self.bucket.snapshots(history.id)?);
+        let (runs, log_bytes) = self.runs(id)?;
+        let (mut spans, mut ends_with_gap) = (Vec::new(), false);
+        for run in runs {
+            let span = self.span(id, &run, &snapshots)?;
+            ends_with_gap = span.as_ref().is_none_or(|(_, is_cut)| *is_cut);
+            spans.extend(span.map(|(span, _)| span));
+        }
+        let parts = self.bucket.list(&id.parts())?;
+        Ok(Overview {
+            id,
+            cluster: history.cluster,
+            origin: history
+                .origin
+                .as_ref()
+                .map(|it| (it.history, moment(it.time))),
+            ends_with_gap: ends_with_gap && !spans.is_empty(),
+            spans,
+            snapshots: snapshots.len(),
+            bytes: log_bytes + parts.iter().map(|it| it.size).sum::<u64>(),
+        })
+    }
+
+    /// Returns the runs of segments whose numbers follow each other, and the bytes of all segments.
+    fn runs(&self, history: HistoryId) -> Result<(Vec<RangeInclusive<SegmentName>>, u64)> {
+        let (mut runs, mut bytes) = (Vec::<RangeInclusive<SegmentName>>::new(), 0);
+        for hour in self.bucket.hours(history, SegmentName::BEGIN)? {
+            let objects = self.bucket.list(&hour)?;
+            bytes += objects.iter().map(|it| it.size).sum::<u64>();
+            for name in crate::catalog::parsed(&objects, SegmentName::parse) {
+                let before = runs.pop_if(|run| run.end().number + 1 == name.number);
+                runs.push(before.map_or(name, |run| *run.start())..=name);
+            }
+        }
+        Ok((runs, bytes))
+    }
+
+    /// Returns the moments of a run if it has a snapshot, and whether its last segment is of no use.
+    fn span(
+        &self,
+        history: HistoryId,
+        run: &RangeInclusive<SegmentName>,
+        snapshots: &[SnapshotName],
+    ) -> Result<Option<(Span, bool)>> {
+        let numbers = run.start().number..=run.end().number;
+        let Some(first) = snapshots.iter().find(|it| numbers.contains(&it.segment)) else {
+            return Ok(None);
+        };
+        let whole = |segment| match self.bucket.end_of(history, segment) {
+            Err(ArchiveError::Damaged { .. }) => Ok(None),
+            end => end.map(|end| Some(end).filter(|it| !it.is_gap())),
+        };
+        let (end, is_cut) = match whole(*run.end())? {
+            Some(end) => (Some(end), false),
+            None => (
+                self.before(history, *run.end())?
+                    .map(whole)
+                    .transpose()?
+                    .flatten(),
+                true,
+            ),
+        };
+        let span = end.filter(|end| end.until >= first.time).map(|end| Span {
+            moments: moment(first.time)..=moment(end.until),
+            revisions: first.revision..=end.revision,
+        });
+        Ok(span.map(|span| (span, is_cut)))
+    }
+
+    /// Returns the segment before this one.
+    fn before(&self, history: HistoryId, segment: SegmentName) -> Result<Option<SegmentName>> {
+        let hours = self.bucket.hours(history, SegmentName::BEGIN)?;
+        for hour in hours
+            .iter()
+            .rev()
+            .filter(|it| **it <= segment.folder(history))
+        {
+            if let Some(before) = self
+                .bucket
+                .segments(hour)?
+                .into_iter()
+                .rfind(|it| *it < segment)
+            {
+                return Ok(Some(before));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl fmt::Display for Contents {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|it| it.fmt(f))
+    }
+}
+
+impl fmt::Display for Overview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            id,
+            cluster,
+            snapshots,
+            ..
+        } = self;
+        let (size, s) = (
+            self.bytes as f64 / 1e6,
+            if *snapshots == 1 { "" } else { "s" },
+        );
+        writeln!(
+            f,
+            "history {id} of cluster {cluster:x}: {snapshots} snapshot{s}, {size:.3} MB"
+        )?;
+        if let Some((history, time)) = self.origin {
+            writeln!(f, "  restored from history {history} at {}", Utc(time))?;
+        }
+        if self.spans.is_empty() {
+            writeln!(
+                f,
+                "  no moments: its group hasn't archived a snapshot yet, or all are too old"
+            )?;
+        }
+        for (at, Span { moments, revisions }) in self.spans.iter().enumerate() {
+            write!(
+                f,
+                "  from {} to {}",
+                Utc::after(*moments.start()),
+                Utc(*moments.end())
+            )?;
+            match (revisions.start(), revisions.end()) {
+                (_, 0) => writeln!(f)?,
+                (first, last) => writeln!(f, ", revisions {first} to {last}")?,
+            }
+            if self.ends_with_gap || at + 1 < self.spans.len() {
+                writeln!(f, "  GAP: the moments after that were not archived")?;
+            }
+        }
+        Ok(())
+    }
+}

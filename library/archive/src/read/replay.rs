@@ -1,0 +1,209 @@
+//! Loads a snapshot, and applies the segments after it up to a moment. A missing entry is an error: nothing is ever bridged.
+
+use std::collections::VecDeque;
+
+use little_raft::StateMachine;
+use little_raft::export::Replay;
+use little_raft::storage::Entry;
+
+use super::choose::{Candidate, Choice};
+use super::{Moment, Past};
+use crate::Archive;
+use crate::bucket::{Bucket, decode};
+use crate::error::{ArchiveError, Result};
+use crate::names::{HistoryId, SegmentName};
+use crate::segment::{End, Segment};
+use crate::snapshot::{Manifest, Parts};
+use crate::time::{moment, nanos};
+
+/// The segments that are fetched at once.
+const FETCHED_MAX: usize = 32;
+/// An entry may be committed long after its time, and so stand in a later segment. A replay looks so many nanoseconds ahead for such entries.
+const UNCOMMITTED_MAX: u64 = 10_000_000_000;
+
+/// The place at which a replay ends.
+enum Goal<M> {
+    /// The end of the chain, which has this segment at least.
+    Segment(u64),
+    Time(u64),
+    Revision(u64, fn(&M) -> u64),
+    Index(u64),
+}
+
+impl Archive {
+    /// Brings a new, empty machine to a moment. This reads and checks all that the moment needs, and changes nothing in the archive.
+    ///
+    /// # Errors
+    /// If the archive doesn't have the moment, or two histories have it. If the store fails, has another key, or has damaged an object. And
+    /// those of the machine.
+    pub fn replay<M: StateMachine>(&self, machine: M, wanted: Moment<M>) -> Result<Past<M>> {
+        let Choice {
+            from,
+            snapshot,
+            begun,
+        } = self.choose(&wanted)?;
+        let origin = begun.as_ref().and_then(|it| it.origin.as_ref());
+        let goal = match (wanted, origin) {
+            (_, Some(origin)) => Goal::Index(origin.index),
+            (Moment::At(time), _) => Goal::Time(nanos(time)),
+            (Moment::Revision(revision, read), _) => Goal::Revision(revision, read),
+            _ => Goal::Segment(from.end.name.number),
+        };
+        let (mut replay, first) = self.load(machine, from.id, snapshot.path(from.id))?;
+        let segments = Segments::from(&self.bucket, from.id, first)?;
+        let until = follow(&mut replay, segments, &goal, &from)?;
+        let time = match goal {
+            Goal::Time(time) => time,
+            Goal::Segment(_) => until,
+            Goal::Revision(..) | Goal::Index(_) => origin.map_or(replay.time(), |it| it.time),
+        };
+        let (history, time) = (from.id, moment(time));
+        Ok(Past {
+            history,
+            time,
+            replay,
+            snapshot,
+            begun,
+            bucket: self.bucket.clone(),
+        })
+    }
+
+    /// Loads the snapshot with this manifest. Returns the name of the segment with which the replay goes on.
+    fn load<M: StateMachine>(
+        &self,
+        machine: M,
+        history: HistoryId,
+        object: String,
+    ) -> Result<(Replay<M>, SegmentName)> {
+        let manifest: Manifest = self.bucket.read(&object)?;
+        let stream =
+            Parts::new(self.bucket.clone(), history, manifest.begun).download(manifest.parts);
+        match Replay::begin(machine, manifest.position, stream) {
+            Ok(replay) => Ok((replay, manifest.first)),
+            Err(source) => Err(ArchiveError::Snapshot { object, source }),
+        }
+    }
+}
+
+/// Applies segments up to the goal, and returns the time at which the last of them ends.
+fn follow<M: StateMachine>(
+    replay: &mut Replay<M>,
+    mut segments: Segments<'_>,
+    goal: &Goal<M>,
+    history: &Candidate,
+) -> Result<u64> {
+    loop {
+        let until = segments.expected.from;
+        let Segment { end, entries } = match segments.next() {
+            Ok(Some(segment)) => segment,
+            Ok(None) | Err(ArchiveError::Damaged { .. }) if matches!(*goal, Goal::Time(time) if time <= until) =>
+            {
+                return Ok(until);
+            }
+            Ok(None) if matches!(*goal, Goal::Segment(last) if last < segments.expected.number) => {
+                return Ok(until);
+            }
+            Ok(None) => return Err(gap(history, segments.expected)),
+            Err(error) => return Err(error),
+        };
+        let applied = replay.position().index;
+        let mut is_reached = false;
+        for entry in entries.iter().filter(|it| it.position.index > applied) {
+            is_reached = goal.is_before(entry, replay);
+            if is_reached {
+                break;
+            }
+            replay.apply(entry).map_err(ArchiveError::Replay)?;
+        }
+        replay.commit().map_err(ArchiveError::Replay)?;
+        if is_reached || goal.is_within(&end, replay) {
+            return Ok(end.until);
+        }
+    }
+}
+
+fn gap(history: &Candidate, missing: SegmentName) -> ArchiveError {
+    let next = history
+        .snapshots
+        .iter()
+        .find(|it| it.segment > missing.number);
+    ArchiveError::Gap {
+        history: history.id,
+        after: moment(missing.from),
+        until: next.map(|it| moment(it.time)),
+    }
+}
+
+impl<M: StateMachine> Goal<M> {
+    fn is_before(&self, next: &Entry, replay: &Replay<M>) -> bool {
+        match *self {
+            Self::Time(time) => next.time > time,
+            _ => self.is_met_by(replay),
+        }
+    }
+
+    fn is_within(&self, end: &End, replay: &Replay<M>) -> bool {
+        match *self {
+            Self::Time(time) => end.until >= time.saturating_add(UNCOMMITTED_MAX),
+            _ => self.is_met_by(replay),
+        }
+    }
+
+    fn is_met_by(&self, replay: &Replay<M>) -> bool {
+        match *self {
+            Self::Revision(revision, read) => read(replay.machine()) >= revision,
+            Self::Index(index) => replay.position().index >= index,
+            Self::Segment(_) | Self::Time(_) => false,
+        }
+    }
+}
+
+/// The segments of a history in their order, up to the first gap.
+struct Segments<'a> {
+    bucket: &'a Bucket,
+    history: HistoryId,
+    expected: SegmentName,
+    /// The hours that are not listed yet, the segments that are not fetched yet, and those that are not read yet.
+    hours: VecDeque<String>,
+    listed: VecDeque<SegmentName>,
+    fetched: VecDeque<Result<Segment>>,
+}
+
+impl<'a> Segments<'a> {
+    fn from(bucket: &'a Bucket, history: HistoryId, first: SegmentName) -> Result<Self> {
+        Ok(Self {
+            bucket,
+            history,
+            expected: first,
+            hours: bucket.hours(history, first)?.into(),
+            listed: VecDeque::new(),
+            fetched: VecDeque::new(),
+        })
+    }
+
+    fn next(&mut self) -> Result<Option<Segment>> {
+        if self.fetched.is_empty() {
+            self.fetch()?;
+        }
+        let segment = self.fetched.pop_front().transpose()?;
+        let segment = segment.filter(|it| it.end.name == self.expected && !it.end.is_gap());
+        Ok(segment.inspect(|it| self.expected = it.end.next()))
+    }
+
+    fn fetch(&mut self) -> Result<()> {
+        while self.listed.is_empty() {
+            let Some(hour) = self.hours.pop_front() else {
+                return Ok(());
+            };
+            self.listed = self.bucket.segments(&hour)?.into();
+            self.listed.retain(|it| *it >= self.expected);
+        }
+        let some = self.listed.drain(..self.listed.len().min(FETCHED_MAX));
+        let names: Vec<String> = some.map(|it| it.path(self.history)).collect();
+        let contents = names.iter().zip(self.bucket.get_all(&names)?);
+        self.fetched = contents
+            .map(|(name, content)| decode(name, content?))
+            .collect();
+        Ok(())
+    }
+}

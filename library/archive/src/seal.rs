@@ -1,0 +1,175 @@
+//! The bytes of an object: compressed, perhaps encrypted, and with a checksum. `FORMAT.md` has the layout.
+
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::Arc;
+use std::{fmt, fs};
+
+use bytes::Bytes;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use ring::hkdf::{HKDF_SHA256, Salt};
+use ring::rand::{SecureRandom, SystemRandom};
+
+use crate::error::{ArchiveError, Result};
+
+const PLAIN: &[u8; 5] = b"LRA1p";
+const ENCRYPTED: &[u8; 5] = b"LRA1e";
+const SALT_BYTES: usize = 32;
+const KEY_BYTES_MIN: usize = 32;
+/// The most bytes of an unpacked object (rule 11). A segment has some MiB, and one command more.
+const UNPACKED_BYTES_MAX: u64 = 1 << 30;
+/// zstd's quickest usual level: the leader has other work.
+const LEVEL: i32 = 1;
+
+const NEEDS_KEY: &str = "the archive is encrypted; name its key with --archive-key-file";
+const WRONG_KEY: &str = "the archive is encrypted with another key, or somebody has changed it; a new key needs a new prefix";
+const HAS_NO_KEY: &str = "the archive is not encrypted; leave the key out, or name a new prefix for an encrypted archive";
+
+/// The secret with which an archive is encrypted.
+#[derive(Clone)]
+pub struct Key(Arc<[u8]>);
+
+impl Key {
+    /// Reads a file with at least 32 random bytes or characters, such as `openssl rand -hex 32` prints. White space around them doesn't count.
+    ///
+    /// # Errors
+    /// If the file can't be read, or is too short.
+    pub fn read(path: impl AsRef<Path>) -> Result<Self> {
+        let unusable = |reason| ArchiveError::KeyFile {
+            path: path.as_ref().into(),
+            reason,
+        };
+        let secret = fs::read(&path).map_err(|error| unusable(error.to_string()))?;
+        let too_short = "it has fewer than 32 bytes; make one with `openssl rand -hex 32`";
+        Self::new(secret.trim_ascii()).ok_or_else(|| unusable(too_short.into()))
+    }
+
+    /// Takes at least 32 random bytes. Returns `None` for fewer.
+    pub fn new(secret: &[u8]) -> Option<Self> {
+        (secret.len() >= KEY_BYTES_MIN).then(|| Self(secret.into()))
+    }
+
+    /// Each object has a key of its own, which is used once. So the nonce may be the same for all. The object's name goes into the key, so
+    /// nobody can put one object in the place of another.
+    fn for_object(&self, salt: &[u8], name: &str) -> (LessSafeKey, Nonce) {
+        let secret = Salt::new(HKDF_SHA256, salt).extract(&self.0);
+        let info = [ENCRYPTED, name.as_bytes()];
+        let key = secret.expand(&info, &CHACHA20_POLY1305);
+        let key = UnboundKey::from(key.expect("one key is not too long for HKDF"));
+        (LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12]))
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Key")
+    }
+}
+
+pub(crate) fn random<const N: usize>() -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    let filled = SystemRandom::new().fill(&mut bytes);
+    filled.map_err(|_| io::Error::other("there is no randomness"))?;
+    Ok(bytes)
+}
+
+pub(crate) fn seal(key: Option<&Key>, name: &str, content: &[u8]) -> io::Result<Bytes> {
+    let mut packed = zstd::bulk::compress(content, LEVEL)?;
+    let mut object = match key {
+        None => [PLAIN, &packed[..]].concat(),
+        Some(key) => {
+            let salt = random::<SALT_BYTES>()?;
+            let (key, nonce) = key.for_object(&salt, name);
+            let sealed = key.seal_in_place_append_tag(nonce, Aad::empty(), &mut packed);
+            sealed.map_err(|_| io::Error::other("an object is too large"))?;
+            [ENCRYPTED, &salt[..], &packed].concat()
+        }
+    };
+    object.extend(checksum(name, &object));
+    Ok(object.into())
+}
+
+pub(crate) fn unseal(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Bytes> {
+    let damaged = |what| ArchiveError::damaged(name, what);
+    let whole = object
+        .split_last_chunk()
+        .filter(|(rest, sum)| checksum(name, rest) == **sum);
+    let (rest, _) = whole.ok_or_else(|| damaged("is damaged: its checksum differs"))?;
+    let unpacked = match (rest.split_first_chunk(), key) {
+        (Some((PLAIN, packed)), None) => unpack(packed),
+        (Some((ENCRYPTED, sealed)), Some(key)) => {
+            unpack(&decrypt(key, name, sealed).ok_or(ArchiveError::OtherKey(WRONG_KEY))?)
+        }
+        (Some((ENCRYPTED, _)), None) => return Err(ArchiveError::OtherKey(NEEDS_KEY)),
+        // Otherwise anybody who may write to the store could forge objects.
+        (Some((PLAIN, _)), Some(_)) => return Err(ArchiveError::OtherKey(HAS_NO_KEY)),
+        _ => return Err(damaged("is of a newer version")),
+    };
+    unpacked.map_err(|_| damaged("can't be unpacked"))
+}
+
+fn decrypt(key: &Key, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+    let (salt, encrypted) = sealed.split_at_checked(SALT_BYTES)?;
+    let ((key, nonce), mut packed) = (key.for_object(salt, name), encrypted.to_vec());
+    let length = key
+        .open_in_place(nonce, Aad::empty(), &mut packed)
+        .ok()?
+        .len();
+    packed.truncate(length);
+    Some(packed)
+}
+
+fn unpack(packed: &[u8]) -> io::Result<Bytes> {
+    let mut content = Vec::new();
+    let mut unpacked = zstd::Decoder::with_buffer(packed)?.take(UNPACKED_BYTES_MAX);
+    unpacked.read_to_end(&mut content)?;
+    Ok(content.into())
+}
+
+fn checksum(name: &str, bytes: &[u8]) -> [u8; 4] {
+    crc32c::crc32c_append(crc32c::crc32c(name.as_bytes()), bytes).to_le_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CONTENT: &[u8] = b"a secret that is too short to be packed";
+
+    #[test]
+    fn each_flipped_bit_each_lost_end_and_another_name_are_noticed() {
+        for key in [None, Key::new(&[1; 32])] {
+            let open = |name, object: &[u8]| unseal(key.as_ref(), name, object);
+            let object = seal(key.as_ref(), "name", CONTENT).expect("it is sealed");
+            assert_eq!(open("name", &object).expect("it is whole"), CONTENT);
+            assert!(open("other", &object).is_err());
+            for bit in 0..object.len() * 8 {
+                let mut damaged = object.to_vec();
+                damaged[bit / 8] ^= 1 << (bit % 8);
+                let found = open("name", &damaged);
+                assert!(matches!(found, Err(ArchiveError::Damaged { .. })), "{bit}");
+                assert!(open("name", &object[..bit / 8]).is_err(), "{bit}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_its_key_opens_an_object_and_only_under_its_name() {
+        let (key, other) = (Key::new(&[1; 32]), Key::new(&[2; 32]));
+        let object = seal(key.as_ref(), "name", CONTENT).expect("it is sealed");
+        let plain = seal(None, "name", CONTENT).expect("it is sealed");
+        let shows = |object: &[u8]| object.windows(6).any(|it| it == b"secret");
+        assert!(shows(&plain) && !shows(&object));
+        let rest = &object[..object.len() - 4];
+        let moved = [rest, &checksum("other", rest)].concat();
+        for (key, name, object, said) in [
+            (None, "name", &object[..], NEEDS_KEY),
+            (other.as_ref(), "name", &object, WRONG_KEY),
+            (key.as_ref(), "other", &moved, WRONG_KEY),
+            (key.as_ref(), "name", &plain, HAS_NO_KEY),
+        ] {
+            let refused = unseal(key, name, object).expect_err(said);
+            assert_eq!(refused.to_string(), said);
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! A snapshot is stored in parts. One more object describes it, and is written last.
+
+use std::io::{self, Read, Write};
+
+use bytes::{Buf, Bytes};
+use little_raft::export::ExportedSnapshot;
+use little_raft::{Position, Snapshot};
+use little_raft_core::codec_struct;
+
+use crate::bucket::Bucket;
+use crate::names::{HistoryId, SegmentName};
+
+/// The bytes of a part before it is compressed.
+const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 8 << 20 };
+
+/// The description of a snapshot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Manifest {
+    /// The last entry that the snapshot covers.
+    pub position: Position,
+    /// The segment with which a replay begins.
+    pub first: SegmentName,
+    /// The time at which the upload began. It names the folder of the parts.
+    pub begun: u64,
+    /// The number of parts.
+    pub parts: u64,
+}
+
+codec_struct! { Manifest { position, first, begun, parts } }
+
+/// The parts of one snapshot as a stream.
+pub(crate) struct Parts {
+    bucket: Bucket,
+    folder: String,
+    /// The number of the next part.
+    next: u64,
+}
+
+impl Parts {
+    pub fn new(bucket: Bucket, history: HistoryId, begun: u64) -> Self {
+        let folder = history.parts_of(begun);
+        Self {
+            bucket,
+            folder,
+            next: 0,
+        }
+    }
+
+    /// Stores a snapshot, and returns the number of its parts.
+    pub fn upload<V: Snapshot>(self, mut snapshot: ExportedSnapshot<V>) -> io::Result<u64> {
+        let mut upload = Upload {
+            parts: self,
+            part: Vec::new(),
+        };
+        snapshot.write_to(&mut upload)?;
+        upload.store()?;
+        Ok(upload.parts.next)
+    }
+
+    /// Reads a snapshot of `count` parts.
+    pub fn download(self, count: u64) -> impl Read + Send + 'static {
+        Download {
+            parts: self,
+            count,
+            part: Bytes::new(),
+        }
+    }
+
+    fn next_name(&mut self) -> String {
+        self.next += 1;
+        format!("{}/{:06}", self.folder, self.next)
+    }
+}
+
+struct Upload {
+    parts: Parts,
+    part: Vec<u8>,
+}
+
+impl Upload {
+    fn store(&mut self) -> io::Result<()> {
+        let name = self.parts.next_name();
+        self.parts
+            .bucket
+            .put(&name, &self.part)
+            .map_err(io::Error::other)?;
+        self.part.clear();
+        Ok(())
+    }
+}
+
+impl Write for Upload {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.part.len() == PART_BYTES {
+            self.store()?;
+        }
+        let count = bytes.len().min(PART_BYTES - self.part.len());
+        self.part.extend_from_slice(&bytes[..count]);
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct Download {
+    parts: Parts,
+    count: u64,
+    part: Bytes,
+}
+
+impl Read for Download {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.part.is_empty() && self.parts.next < self.count {
+            let name = self.parts.next_name();
+            self.part = self.parts.bucket.get(&name).map_err(io::Error::other)?;
+        }
+        (&mut self.part).reader().read(out)
+    }
+}

@@ -1,0 +1,164 @@
+//! Groups in memory with an archive in memory.
+
+mod failures;
+mod histories;
+mod moments;
+mod retention;
+mod store;
+
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use bytes::Bytes;
+use little_raft::builtin::{MemoryCluster, MemoryStorage};
+use little_raft::{Builder, Codec, Entry, Replica, StateMachine};
+
+use self::store::FaultyStore;
+use crate::time::moment;
+use crate::{Archive, ArchiveError, Archiver, Moment, Settings, Span};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const QUICK: Settings = Settings {
+    max_lag: Duration::from_millis(20),
+    snapshot_interval: Duration::from_secs(3_600),
+    retention: Duration::from_secs(3_600),
+};
+
+/// All commands, each with its time.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct List(Vec<(u64, Bytes)>);
+
+impl StateMachine for List {
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    fn apply(&mut self, entry: Entry<'_>) -> u64 {
+        self.0.push((entry.time, entry.command.clone()));
+        entry.time
+    }
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(self.0.to_bytes().into())
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        snapshot.read_to_end(&mut bytes)?;
+        self.0 = Codec::from_bytes(bytes.into()).map_err(io::Error::other)?;
+        Ok(())
+    }
+}
+
+impl List {
+    fn revision(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    fn at(&self, time: SystemTime) -> Self {
+        let earlier = self.0.iter().take_while(|(at, _)| moment(*at) <= time);
+        Self(earlier.cloned().collect())
+    }
+}
+
+/// A replica with its archiver.
+struct Member {
+    replica: Replica<List>,
+    archiver: Archiver<List>,
+}
+
+/// Describes a group of one, without saying where its data is.
+fn alone() -> Builder<List> {
+    let builder = Replica::builder(1).members([(1, "")]).timeout(TIMEOUT);
+    builder.cluster(MemoryCluster::new().link(1))
+}
+
+impl Member {
+    /// Starts a group of one, and returns once its archive has begun.
+    fn alone(archive: &Archive) -> Self {
+        Self::start(alone().storage(MemoryStorage::new()), archive, QUICK).flushed()
+    }
+
+    fn start(builder: Builder<List>, archive: &Archive, settings: Settings) -> Self {
+        let replica = builder.start(List::default()).expect("it starts");
+        Self::of(replica, archive, settings)
+    }
+
+    fn of(replica: Replica<List>, archive: &Archive, settings: Settings) -> Self {
+        let archiver = archive.write_with_revisions(&replica, settings, List::revision);
+        let archiver = archiver.expect("it starts");
+        Self { replica, archiver }
+    }
+
+    /// Returns the time of the command.
+    fn write(&self, command: &str) -> SystemTime {
+        let proposed = self.replica.propose(command.to_owned());
+        moment(proposed.wait().expect("no store holds a write up"))
+    }
+
+    /// Writes a command, and returns its time once it is archived.
+    fn archive(&self, command: &str) -> SystemTime {
+        let time = self.write(command);
+        self.flush();
+        time
+    }
+
+    fn flush(&self) {
+        until("a flush", || self.archiver.flush(Duration::from_secs(1)));
+    }
+
+    fn flushed(self) -> Self {
+        self.flush();
+        self
+    }
+
+    fn list(&self) -> List {
+        self.replica.read(List::clone).wait().expect("it is read")
+    }
+
+    fn stop(self) {
+        self.archiver.stop();
+        self.replica.stop().wait().expect("it stops");
+    }
+}
+
+fn archive() -> (Arc<FaultyStore>, Archive) {
+    let store = Arc::new(FaultyStore::default());
+    (store.clone(), Archive::in_store(store).expect("it opens"))
+}
+
+fn replay(archive: &Archive, moment: Moment<List>) -> Result<List, ArchiveError> {
+    Ok(archive.replay(List::default(), moment)?.machine().clone())
+}
+
+/// Returns the spans of each history.
+fn spans(archive: &Archive) -> Vec<Vec<Span>> {
+    let histories = archive.contents().expect("it is listed").0;
+    histories.into_iter().map(|it| it.spans).collect()
+}
+
+/// Returns the names of the segments, oldest first.
+fn segments(archive: &Archive) -> Vec<String> {
+    let objects = archive.bucket.list("").expect("it is listed");
+    let names = objects.into_iter().map(|it| String::from(it.location));
+    names.filter(|it| it.contains("/log/2")).collect()
+}
+
+/// Lets a replica with a short log forget all entries that it has now.
+fn cut_log(replica: &Replica<List>) {
+    let last = replica.status().applied + 1;
+    until("the log to be cut", || {
+        replica.propose("filler").wait().expect("it is applied");
+        replica.take_snapshot().wait().expect("it is taken");
+        replica.export_entries(last, 0).wait().is_err()
+    });
+}
+
+#[track_caller]
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < TIMEOUT, "waited in vain for {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}

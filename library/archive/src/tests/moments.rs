@@ -1,0 +1,143 @@
+//! Each moment comes back as it was.
+
+use little_raft::status::State;
+
+use super::*;
+use crate::Key;
+
+#[test]
+fn each_moment_and_each_revision_comes_back_also_across_leaders_and_snapshots() {
+    let ((_, archive), hub) = (archive(), MemoryCluster::new());
+    let settings = Settings {
+        snapshot_interval: Duration::from_millis(100),
+        ..QUICK
+    };
+    let three = [1, 2, 3].map(|id| {
+        let builder = Replica::builder(id)
+            .members([(1, "1"), (2, "2"), (3, "3")])
+            .timeout(TIMEOUT);
+        Member::start(
+            builder.cluster(hub.link(id)).storage(MemoryStorage::new()),
+            &archive,
+            settings,
+        )
+    });
+    let leader = || {
+        three
+            .iter()
+            .find(|it| it.replica.status().state == State::Leader)
+    };
+    let flush = || {
+        until("a flush", || {
+            leader().is_some_and(|it| it.archiver.flush(Duration::from_secs(1)))
+        })
+    };
+    flush();
+    let mut times = Vec::new();
+    for round in 0..6 {
+        times.extend((0..10).map(|number| three[0].write(&format!("{round}.{number}"))));
+        until("another leader", || {
+            leader().is_some_and(|it| it.replica.transfer_leadership(None).wait().is_ok())
+        });
+        times.push(three[1].write("while the next writer takes over"));
+        let snapshots = || archive.contents().expect("it is listed").0[0].snapshots;
+        until("a snapshot", || snapshots() > round + 1);
+    }
+    flush();
+
+    let all = three[0].list();
+    assert_eq!(
+        spans(&archive).concat().len(),
+        1,
+        "one history, without a gap"
+    );
+    assert_eq!(replay(&archive, Moment::Newest).expect("it is there"), all);
+    for (count, time) in times.into_iter().enumerate() {
+        for time in [time - Duration::from_nanos(1), time] {
+            assert_eq!(
+                replay(&archive, Moment::At(time)).expect("it is there"),
+                all.at(time)
+            );
+        }
+        let revision = Moment::Revision(count as u64, List::revision);
+        assert_eq!(
+            replay(&archive, revision).expect("it is there").0,
+            all.0[..count]
+        );
+    }
+}
+
+#[test]
+fn a_moment_that_the_archive_lacks_is_refused() {
+    let (_, archive) = archive();
+    let refusal = |moment| {
+        replay(&archive, moment)
+            .expect_err("it is refused")
+            .to_string()
+    };
+    assert!(refusal(Moment::Newest).starts_with("nothing is archived"));
+    let member = Member::alone(&archive);
+    let (now, hour) = (member.archive("one"), Duration::from_secs(3_600));
+    assert!(refusal(Moment::At(now - hour)).contains("is before its first one"));
+    assert!(refusal(Moment::At(now + hour)).contains("is after its newest one"));
+    assert!(refusal(Moment::Revision(2, List::revision)).contains("no history has this revision"));
+}
+
+#[test]
+fn the_archive_follows_by_itself_and_says_that_an_idle_group_did_nothing() {
+    let (_, archive) = archive();
+    let member = Member::alone(&archive);
+    member.write("one");
+    let later = moment(member.replica.time()) + QUICK.max_lag * 10;
+    until("the later moment", || {
+        replay(&archive, Moment::At(later)).is_ok_and(|it| it.revision() == 1)
+    });
+}
+
+#[test]
+fn the_last_writes_are_archived_at_a_stop() {
+    let (_, archive) = archive();
+    let seldom = Settings {
+        max_lag: Duration::from_secs(3_600),
+        ..QUICK
+    };
+    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, seldom).flushed();
+    member.write("last");
+    member.stop();
+    assert_eq!(
+        replay(&archive, Moment::Newest)
+            .expect("it is there")
+            .revision(),
+        1
+    );
+}
+
+#[test]
+fn an_encrypted_directory_shows_days_and_no_data() {
+    let dir = tempfile::tempdir().expect("it is made");
+    let plain = Archive::open(&dir.path().join("archive").to_string_lossy()).expect("it opens");
+    let archive = plain
+        .clone()
+        .with_key(Key::new(&[7; 32]).expect("it is long enough"));
+    let member = Member::alone(&archive);
+    let day = crate::time::Utc(member.archive("a secret")).to_string()[..10].to_owned();
+    member.stop();
+    assert!(segments(&archive).iter().any(|it| it.contains(&day)));
+    for object in archive.bucket.list("").expect("it is listed") {
+        let bytes = std::fs::read(dir.path().join("archive").join(object.location.as_ref()));
+        assert!(
+            !bytes
+                .expect("it is a file")
+                .windows(6)
+                .any(|it| it == b"secret")
+        );
+    }
+    assert!(matches!(
+        replay(&plain, Moment::Newest),
+        Err(ArchiveError::OtherKey(_))
+    ));
+    assert_eq!(
+        replay(&archive, Moment::Newest).expect("it is there").0[0].1,
+        "a secret"
+    );
+}

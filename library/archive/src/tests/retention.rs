@@ -1,0 +1,89 @@
+//! Old objects go by themselves, and never one that a kept moment needs.
+
+use super::*;
+
+const SHORT: Settings = Settings {
+    snapshot_interval: Duration::from_millis(50),
+    retention: Duration::from_millis(500),
+    ..QUICK
+};
+
+fn start(archive: &Archive, settings: Settings) -> Member {
+    Member::start(alone().storage(MemoryStorage::new()), archive, settings).flushed()
+}
+
+#[test]
+fn old_objects_go_and_each_kept_moment_stays() {
+    let (_, archive) = archive();
+    let member = start(&archive, SHORT);
+    let names = |folder: &str| {
+        archive
+            .bucket
+            .list(folder)
+            .expect("it is listed")
+            .into_iter()
+            .map(|it| it.location)
+    };
+    let history = archive.contents().expect("it is listed").0[0].id;
+    let first = member.archive("first");
+    let old: Vec<_> = names(&history.to_string())
+        .filter(|it| it.filename() != Some("begin"))
+        .collect();
+    until("the old objects to go", || {
+        member.write("more");
+        !names("").any(|it| old.contains(&it))
+    });
+    let all = member.list();
+    member.stop();
+
+    assert!(matches!(
+        replay(&archive, Moment::At(first)),
+        Err(ArchiveError::NoSuchMoment(_))
+    ));
+    let newest = archive
+        .bucket
+        .snapshots(history)
+        .expect("it is listed")
+        .pop();
+    let oldest = moment(newest.expect("there is one").time) - SHORT.retention;
+    let times = all
+        .0
+        .iter()
+        .map(|it| moment(it.0))
+        .filter(|it| *it >= oldest);
+    for time in times.chain([oldest]) {
+        assert_eq!(
+            replay(&archive, Moment::At(time)).expect("it is kept"),
+            all.at(time)
+        );
+    }
+}
+
+#[test]
+fn a_dead_history_goes_only_when_its_successor_is_as_old_as_its_retention() {
+    let (_, archive) = archive();
+    let retention = Duration::from_secs(1);
+    let dead = start(&archive, Settings { retention, ..QUICK });
+    let died = dead.archive("the only copy");
+    dead.stop();
+    until("it to be old", || {
+        died.elapsed()
+            .is_ok_and(|it| it > retention + QUICK.max_lag * 5)
+    });
+
+    let begun = Instant::now();
+    let _successor = start(&archive, SHORT);
+    until("it to go", || replay(&archive, Moment::At(died)).is_err());
+    assert!(begun.elapsed() >= retention, "{:?}", begun.elapsed());
+    let history = archive.contents().expect("it is listed").0[0]
+        .id
+        .to_string();
+    let objects = || archive.bucket.list(&history).expect("it is listed").len();
+    until("only its first and last segment to be left", || {
+        objects() == 2
+    });
+    assert_eq!(
+        archive.open_history(0, 100).expect("it is opened").revision,
+        101
+    );
+}

@@ -1,0 +1,127 @@
+//! A store in memory that fails when it is told to.
+
+use std::sync::Mutex;
+use std::time::Duration;
+use std::{fmt, io};
+
+use async_trait::async_trait;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::*;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub enum Fault {
+    #[default]
+    None,
+    Offline,
+    /// Writes wait until the fault ends.
+    Slow,
+    Full,
+    WrongCredentials,
+    NoBucket,
+    /// Writes take effect, and their answers are lost.
+    LostAnswers,
+}
+
+#[derive(Debug, Default)]
+pub struct FaultyStore {
+    objects: InMemory,
+    fault: Mutex<Fault>,
+}
+
+impl FaultyStore {
+    pub fn fail(&self, fault: Fault) {
+        *self.fault.lock().expect("nobody panics with it") = fault;
+    }
+
+    fn fault(&self) -> Fault {
+        *self.fault.lock().expect("nobody panics with it")
+    }
+
+    fn check(&self) -> Result<()> {
+        let path = String::new();
+        Err(match self.fault() {
+            Fault::Offline => generic(io::ErrorKind::ConnectionRefused),
+            Fault::WrongCredentials => Error::PermissionDenied {
+                path,
+                source: "403 Forbidden".into(),
+            },
+            Fault::NoBucket => Error::NotFound {
+                path,
+                source: "NoSuchBucket".into(),
+            },
+            _ => return Ok(()),
+        })
+    }
+}
+
+fn generic(kind: io::ErrorKind) -> Error {
+    let (store, source) = ("test", io::Error::from(kind).into());
+    Error::Generic { store, source }
+}
+
+impl fmt::Display for FaultyStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("memory")
+    }
+}
+
+#[async_trait]
+impl ObjectStore for FaultyStore {
+    async fn put_opts(
+        &self,
+        path: &Path,
+        payload: PutPayload,
+        options: PutOptions,
+    ) -> Result<PutResult> {
+        while self.fault() == Fault::Slow {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        self.check()?;
+        if self.fault() == Fault::Full {
+            return Err(generic(io::ErrorKind::StorageFull));
+        }
+        let written = self.objects.put_opts(path, payload, options).await;
+        match self.fault() {
+            Fault::LostAnswers => Err(generic(io::ErrorKind::TimedOut)),
+            _ => written,
+        }
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        _: &Path,
+        _: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        Err(generic(io::ErrorKind::Unsupported))
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        self.check()?;
+        self.objects.get_opts(path, options).await
+    }
+
+    fn delete_stream(
+        &self,
+        paths: BoxStream<'static, Result<Path>>,
+    ) -> BoxStream<'static, Result<Path>> {
+        self.objects.delete_stream(paths)
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        match self.check() {
+            Ok(()) => self.objects.list(prefix),
+            Err(error) => stream::iter([Err(error)]).boxed(),
+        }
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.check()?;
+        self.objects.list_with_delimiter(prefix).await
+    }
+
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        Err(generic(io::ErrorKind::Unsupported))
+    }
+}

@@ -1,0 +1,110 @@
+//! Moments as people write and read them.
+
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+use chrono::{DateTime, NaiveDateTime};
+
+const ADVICE: &str =
+    "write it like '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00', or '10m ago'";
+
+/// Reads a moment such as `2026-12-20 03:12:07`, `2026-12-20T05:12:07.25+02:00` or `10m ago`. Without a zone, it is in UTC.
+///
+/// # Errors
+/// If the text is no moment; the error says how to write one.
+pub fn parse(text: &str) -> Result<SystemTime, String> {
+    let text = text.trim();
+    let time = match text.strip_suffix("ago") {
+        Some(before) => (humantime::parse_duration(before.trim()).ok())
+            .and_then(|before| SystemTime::now().checked_sub(before)),
+        None => date(text),
+    };
+    time.ok_or_else(|| ADVICE.into())
+}
+
+fn date(text: &str) -> Option<SystemTime> {
+    let text = text.trim_end_matches("UTC").trim_end_matches('Z').trim();
+    let text = text.replacen('T', " ", 1);
+    let formats = ["%F %T%.f", "%F %R"];
+    let time = formats.into_iter().find_map(|format| {
+        let zoned = DateTime::parse_from_str(&text, &format!("{format} %#z"));
+        let plain = || NaiveDateTime::parse_from_str(&text, format);
+        zoned.map(|it| it.naive_utc()).or_else(|_| plain()).ok()
+    })?;
+    let nanos = time.and_utc().timestamp_nanos_opt()?;
+    Some(moment(nanos.try_into().ok()?))
+}
+
+/// Shows a moment as [`parse`] reads it, rounded down to a millisecond.
+#[derive(Clone, Copy, Debug)]
+pub struct Utc(pub SystemTime);
+
+impl Utc {
+    /// Rounds up. So the first moment of a span is shown as one that the span has.
+    pub fn after(time: SystemTime) -> Self {
+        Self(time + Duration::from_nanos(999_999))
+    }
+}
+
+impl fmt::Display for Utc {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} UTC", calendar(nanos(self.0)).format("%F %T%.3f"))
+    }
+}
+
+/// Returns the moment of a time of the group, which counts nanoseconds since 1970.
+pub(crate) fn moment(nanos: u64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_nanos(nanos)
+}
+
+pub(crate) fn nanos(time: SystemTime) -> u64 {
+    length(
+        time.duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default(),
+    )
+}
+
+/// Returns a duration in nanoseconds.
+pub(crate) fn length(duration: Duration) -> u64 {
+    duration.as_nanos().try_into().unwrap_or(u64::MAX)
+}
+
+pub(crate) fn calendar(nanos: u64) -> NaiveDateTime {
+    DateTime::from_timestamp_nanos(nanos.try_into().unwrap_or(i64::MAX)).naive_utc()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moment_is_in_utc_unless_it_has_a_zone() {
+        for text in [
+            "2026-12-20 03:12:00",
+            "2026-12-20 03:12",
+            "2026-12-20T03:12:00Z",
+            "2026-12-20 03:12:00.000 UTC",
+            "2026-12-20T05:12:00+02:00",
+            "2026-12-20 05:12:00 +0200",
+            "2026-12-19 22:12 -05",
+        ] {
+            let shown = parse(text).map(|it| Utc(it).to_string());
+            assert_eq!(
+                shown.as_deref(),
+                Ok("2026-12-20 03:12:00.000 UTC"),
+                "{text}"
+            );
+        }
+        for text in [
+            "2026-12-20 03:12:00 CET",
+            "2026-12-20",
+            "03:12",
+            "ago",
+            "1960-01-01 00:00",
+        ] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+        let before = parse("1h 30m ago").expect("it is a moment").elapsed();
+        assert_eq!(before.expect("it is over").as_secs() / 60, 90);
+    }
+}

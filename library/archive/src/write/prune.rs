@@ -1,0 +1,76 @@
+//! Removes the objects that no kept moment needs. Manifests go first, so a crash leaves no snapshot without its parts or segments.
+
+use crate::bucket::Bucket;
+use crate::error::Result;
+use crate::history::History;
+use crate::names::{HistoryId, SegmentName, SnapshotName};
+use crate::snapshot::Manifest;
+
+/// Prunes all histories, after `own` has got the snapshot `newest`. `retention` is in nanoseconds.
+pub(super) fn prune(
+    bucket: &Bucket,
+    own: &History,
+    newest: SnapshotName,
+    retention: u64,
+) -> Result<()> {
+    let Some(stored) = bucket.find(&newest.path(own.id))? else {
+        return Ok(());
+    };
+    // The store has a clock of its own. So a group whose clock is years ahead removes nothing too early.
+    let stored_at = stored.last_modified.timestamp_nanos_opt();
+    let now = newest.time.min(stored_at.map_or(0, |it| it.max(0) as u64));
+    keep_from(bucket, own.id, now.saturating_sub(retention))?;
+    for other in bucket.histories()?.iter().filter(|it| it.id != own.id) {
+        let Some(end) = bucket.end(other.id)? else {
+            continue;
+        };
+        // An empty group that was started by mistake must not remove the only copy of a group that died long ago.
+        if end.until.max(own.opened) < now.saturating_sub(end.retention) {
+            bucket.delete(
+                bucket
+                    .snapshots(other.id)?
+                    .iter()
+                    .map(|it| it.path(other.id)),
+            )?;
+            // The last segment stays, because it has the highest revision.
+            remove_before(bucket, other.id, u64::MAX, end.name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Keeps the newest snapshot from which the moment `oldest` can be restored, and all that came after it.
+fn keep_from(bucket: &Bucket, history: HistoryId, oldest: u64) -> Result<()> {
+    let mut old = bucket.snapshots(history)?;
+    old.retain(|it| it.time <= oldest);
+    let Some(kept) = old.pop() else {
+        return Ok(());
+    };
+    let kept: Manifest = bucket.read(&kept.path(history))?;
+    bucket.delete(old.iter().map(|it| it.path(history)))?;
+    remove_before(bucket, history, kept.begun, kept.first)
+}
+
+/// Removes the parts of snapshots that were begun before this time, and the segments before `first`.
+fn remove_before(
+    bucket: &Bucket,
+    history: HistoryId,
+    begun: u64,
+    first: SegmentName,
+) -> Result<()> {
+    let folders = bucket.folders(&history.parts())?;
+    for folder in folders.iter().filter(|it| **it < history.parts_of(begun)) {
+        bucket.delete(
+            bucket
+                .list(folder)?
+                .into_iter()
+                .map(|it| it.location.into()),
+        )?;
+    }
+    let hours = bucket.hours(history, SegmentName::BEGIN)?;
+    for hour in hours.iter().filter(|it| **it <= first.folder(history)) {
+        let old = bucket.segments(hour)?.into_iter().filter(|it| *it < first);
+        bucket.delete(old.map(|it| it.path(history)))?;
+    }
+    Ok(())
+}

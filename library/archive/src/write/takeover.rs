@@ -1,0 +1,102 @@
+//! A new writer finds its group's history, and the place where it ends. It knows nothing but what the store has.
+//!
+//! The cluster's id doesn't suffice for that. A group whose directories were all wiped has the same id as before, and so has a copy of a whole
+//! group. In doubt the writer opens a new history: that costs only a snapshot.
+
+use little_raft::StateMachine;
+use little_raft::export::ExportError;
+
+use super::Job;
+use crate::error::{ArchiveError, Result};
+use crate::history::History;
+use crate::segment::End;
+
+/// How the end of a history relates to this replica's log.
+enum Kinship {
+    /// The log has the same entry there.
+    Same,
+    /// The log has been cut behind that place.
+    Unknown,
+    /// Another group has written it.
+    Other,
+}
+
+impl<M: StateMachine> Job<M> {
+    /// Returns the history to go on with, and its end if it has one.
+    pub(super) fn find_history(&self) -> Result<(History, Option<End>)> {
+        let (histories, cluster) = (self.bucket.histories()?, self.replica.cluster_id());
+        let mut perhaps = None;
+        for history in histories.iter().rev().filter(|it| it.cluster == cluster) {
+            let end = self.bucket.end(history.id)?;
+            let kinship = end.as_ref().map(|end| self.kinship(history, end));
+            match kinship.transpose()? {
+                Some(Kinship::Same) => return Ok((history.clone(), end)),
+                Some(Kinship::Unknown) | None => perhaps = perhaps.or(Some((history.clone(), end))),
+                Some(Kinship::Other) => {}
+            }
+        }
+        perhaps.map_or_else(|| Ok((self.open_history(&histories)?, None)), Ok)
+    }
+
+    fn kinship(&self, history: &History, end: &End) -> Result<Kinship> {
+        // After the barrier, this replica has applied all that an earlier leader can have archived.
+        self.bucket.wait(self.replica.read_barrier())??;
+        let (position, time) = end.last;
+        let is_ahead = position.index > self.replica.status().applied;
+        let is_related = self
+            .directories()?
+            .iter()
+            .any(|it| end.directories.contains(it));
+        if is_ahead || !is_related || self.is_blocked(history, end)? {
+            return Ok(Kinship::Other);
+        }
+        match self.entries(position.index, 0) {
+            Err(ArchiveError::Export(ExportError::Compacted(_))) => Ok(Kinship::Unknown),
+            entries => match entries?.first() {
+                Some(own) if (own.position, own.time) == (position, time) => Ok(Kinship::Same),
+                Some(_) => Ok(Kinship::Other),
+                None => Err(ArchiveError::Interrupted("the log is still being flushed")),
+            },
+        }
+    }
+
+    /// Whether a damaged object has the name of the next segment. Then nobody can go on with this history.
+    fn is_blocked(&self, history: &History, end: &End) -> Result<bool> {
+        if self.bucket.find(&end.next().path(history.id))?.is_none() {
+            return Ok(false);
+        }
+        match self.bucket.end_of(history.id, end.next()) {
+            Err(ArchiveError::Damaged { .. }) => Ok(true),
+            // Another writer has been quicker. The next segment that is written here finds that out.
+            read => read.map(|_| false),
+        }
+    }
+
+    fn open_history(&self, others: &[History]) -> Result<History> {
+        let history = History {
+            cluster: self.replica.cluster_id(),
+            ..History::after(others)?
+        };
+        if !self.bucket.create(&history.path(), &history)? {
+            return Err(ArchiveError::Interrupted(
+                "another writer has opened a history",
+            ));
+        }
+        tracing::info!(
+            "history {} begins in the archive {}",
+            history.id,
+            self.bucket.url
+        );
+        Ok(history)
+    }
+
+    /// Returns the ids of the members' data directories.
+    pub(super) fn directories(&self) -> Result<Vec<u64>> {
+        let members = self.replica.members();
+        let ids: Vec<u64> = members.iter().filter_map(|it| it.directory_id).collect();
+        match ids.is_empty() {
+            true => Err(ArchiveError::Interrupted("the group has only just begun")),
+            false => Ok(ids),
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! A thread that works with the store, and doesn't outlive its owner.
+
+use std::io;
+use std::panic::resume_unwind;
+use std::thread::{self, JoinHandle};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::bucket::Bucket;
+
+pub(super) struct Task<T> {
+    thread: Option<JoinHandle<T>>,
+    cancel: CancellationToken,
+}
+
+impl<T: Send + 'static> Task<T> {
+    /// Starts the work. The calls of the bucket that it gets fail once the task is cancelled.
+    pub fn start(
+        name: &str,
+        bucket: &Bucket,
+        work: impl FnOnce(Bucket) -> T + Send + 'static,
+    ) -> io::Result<Self> {
+        let bucket = bucket.child();
+        let cancel = bucket.cancel.clone();
+        let thread = thread::Builder::new().name(name.into());
+        let thread = Some(thread.spawn(move || work(bucket))?);
+        Ok(Self { thread, cancel })
+    }
+}
+
+impl<T> Task<T> {
+    /// Returns the result once, when the work is done.
+    pub fn result(&mut self) -> Option<T> {
+        let thread = self.thread.take_if(|it| it.is_finished())?;
+        Some(thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    }
+
+    pub fn wake(&self) {
+        self.thread.iter().for_each(|it| it.thread().unpark());
+    }
+
+    pub fn cancel(&self) {
+        self.cancel.cancel();
+        self.wake();
+    }
+}
+
+impl<T> Drop for Task<T> {
+    /// It waits, because the thread may hold a view of a state machine whose files are about to be opened again.
+    fn drop(&mut self) {
+        self.cancel();
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}

@@ -1,0 +1,303 @@
+//! The archive with real processes, in a directory. `.ci/archive` does more with an S3 server.
+
+use std::fs;
+use std::time::SystemTime;
+
+use little_raft_archive::time::Utc;
+
+use crate::backup::{identity, remove_data, said};
+use crate::common::{Folder, Server, free_port, http};
+use crate::ctl::{after, revision, soon, until};
+use crate::page::frames;
+
+const BUMP: i64 = 1_000_000_000;
+
+/// An encrypted archive.
+struct Archive {
+    url: String,
+    key: String,
+    _folder: Folder,
+}
+
+impl Archive {
+    fn new() -> Self {
+        let folder = Folder::new();
+        let [url, key] = ["store/archive", "key"].map(|it| folder.0.join(it).display().to_string());
+        fs::write(&key, "0123456789abcdef0123456789abcdef\n").expect("it is written");
+        Self {
+            url,
+            key,
+            _folder: folder,
+        }
+    }
+
+    fn flags(&self) -> [&str; 5] {
+        [
+            "--archive-url",
+            &self.url,
+            "--archive-key-file",
+            &self.key,
+            "--archive-max-lag=100ms",
+        ]
+    }
+
+    /// Runs a subcommand of `archive`, and returns its output or its error.
+    fn look(&self, args: &[&str]) -> Result<String, String> {
+        ended(&[&["archive"], args, &self.flags()[..4]].concat())
+    }
+
+    fn restore(&self, server: &Server, moment: &[&str]) -> Result<String, String> {
+        let identity = identity(server);
+        let identity: Vec<&str> = identity.iter().map(String::as_str).collect();
+        ended(
+            &[
+                &["snapshot", "restore", &self.url],
+                &self.flags()[2..4],
+                &identity,
+                moment,
+            ]
+            .concat(),
+        )
+    }
+
+    /// Writes a value, and waits until the archive has it.
+    fn put(&self, endpoints: &str, value: &str) {
+        soon(endpoints, &["put", "key", value]);
+        let newest = self.look(&["list"]).unwrap_or_default();
+        until(&format!("{value} in {newest}"), || {
+            let list = self.look(&["list"]).unwrap_or_default();
+            let history = list
+                .lines()
+                .filter_map(|it| it.strip_prefix("history "))
+                .next_back();
+            let get = |it: &str| self.look(&["get", "key", "--from-history", &it[..16]]);
+            history.map(get) == Some(Ok(format!("key\n{value}\n")))
+        });
+    }
+}
+
+fn ended(args: &[&str]) -> Result<String, String> {
+    match said(args) {
+        (Some(0), out, _) => Ok(out),
+        (_, _, error) => Err(error),
+    }
+}
+
+fn endpoints(servers: &[Server]) -> String {
+    let urls: Vec<&str> = servers.iter().map(|it| &it.client_url[..]).collect();
+    urls.join(",")
+}
+
+#[test]
+fn all_keys_are_deleted_by_mistake_and_come_back() {
+    let archive = Archive::new();
+    let mut three = Server::three_with(&archive.flags());
+    let all = endpoints(&three);
+    archive.put(&all, "good");
+    let (good, good_revision) = (Utc::after(SystemTime::now()).to_string(), revision(&all));
+    soon(&all, &["del", "--prefix", ""]);
+    archive.put(&all, "later");
+
+    let good_revision = good_revision.to_string();
+    for moment in [["--at", &good], ["--revision", &good_revision]] {
+        let value = archive.look(&["get", "key", "--print-value-only", moment[0], moment[1]]);
+        assert_eq!(value.as_deref(), Ok("good\n"));
+    }
+    let before = archive.look(&["list"]).expect("it is listed");
+    let proof = archive
+        .restore(&three[0], &["--at", &good, "--dry-run"])
+        .expect("it is there");
+    assert!(
+        proof.starts_with(&format!(
+            "can be restored: revision {good_revision} at {good}"
+        )),
+        "{proof}"
+    );
+    assert_eq!(
+        archive
+            .look(&["list"])
+            .expect("it is listed")
+            .lines()
+            .count(),
+        before.lines().count()
+    );
+
+    let highest = revision(&all);
+    three.iter_mut().for_each(Server::kill);
+    three.iter().for_each(remove_data);
+    let first = archive
+        .restore(&three[0], &["--at", &good])
+        .expect("it is restored");
+    let history = &after(&first, "`--history ")[..16];
+    let again = archive
+        .restore(&three[1], &["--at", &good])
+        .expect_err("it would be another cluster");
+    assert!(again.contains(&format!("`--history {history}`")), "{again}");
+    for server in &three[1..] {
+        archive
+            .restore(server, &["--history", history])
+            .expect("it is restored");
+    }
+    three.iter_mut().for_each(Server::restart);
+    for server in &three {
+        assert_eq!(soon(&server.client_url, &["get", "key"]), "key\ngood\n");
+        assert_eq!(revision(&server.client_url), highest + BUMP);
+    }
+    archive.put(&all, "restored");
+    let list = archive.look(&["list"]).expect("it is listed");
+    assert_eq!(list.matches("\nhistory ").count(), 1, "{list}");
+    assert!(
+        list.contains(&format!(
+            "history {history} of cluster {}",
+            history.trim_start_matches('0')
+        )),
+        "{list}"
+    );
+}
+
+#[test]
+fn a_recovered_cluster_goes_on_above_the_revisions_of_all_histories() {
+    let archive = Archive::new();
+    let mut three = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&three), "old");
+    soon(&three[0].client_url, &["get", "key"]);
+    let highest = revision(&three[0].client_url);
+    three.iter_mut().for_each(Server::kill);
+    remove_data(&three[1]);
+    archive.restore(&three[1], &[]).expect("it is restored");
+
+    let recover = [
+        "recover",
+        "--accept-data-loss",
+        "--data-dir",
+        &three[0].flag("--data-dir"),
+    ];
+    ended(&[&recover[..], &archive.flags()[..4]].concat()).expect("it is recovered");
+    three[0].restart();
+    assert!(revision(&three[0].client_url) >= highest + 2 * BUMP);
+    archive.put(&three[0].client_url, "recovered");
+    assert_eq!(
+        archive
+            .look(&["list"])
+            .expect("it is listed")
+            .matches("\nhistory ")
+            .count(),
+        2
+    );
+}
+
+#[test]
+fn status_metrics_page_and_log_say_since_when_nothing_was_archived() {
+    let (archive, page) = (Archive::new(), format!("127.0.0.1:{}", free_port()));
+    let in_the_way = std::path::Path::new(&archive.url)
+        .parent()
+        .expect("it has one");
+    fs::write(in_the_way, "a file in place of the store's directory").expect("it is written");
+    let page_url = format!("--listen-page-urls=http://{page}");
+    let server = Server::ours_with(&[&archive.flags()[..], &[&page_url]].concat());
+    soon(&server.client_url, &["put", "key", "it is taken"]);
+
+    let told = || {
+        let behind = "\nlittle_raft_archive_behind_since_timestamp_seconds 1";
+        let status = soon(&server.client_url, &["endpoint", "status"]);
+        [
+            status.contains("nothing was archived since 2"),
+            http(server.address(), "/metrics").contains(behind),
+        ]
+    };
+    until("status and metrics", || told() == [true; 2]);
+    until("a warning", || {
+        server.said().contains("; writes go on: the store of")
+    });
+    let is_shown = |it: &little_raft_page::frame::Replica| it.archive_behind_since.is_some();
+    assert!(
+        frames(&page, "")
+            .take(600)
+            .any(|frame| frame.replicas.iter().any(is_shown))
+    );
+
+    fs::remove_file(in_the_way).expect("it is there");
+    archive.put(&server.client_url, "it is archived");
+    until("status and metrics", || told() == [false; 2]);
+    until("the news", || {
+        server.said().contains("the archive is up to date again")
+    });
+}
+
+#[test]
+fn mistakes_are_told_and_leave_nothing_behind() {
+    let archive = Archive::new();
+    let mut server = Server::ours_with(&[&archive.flags()[..], &["--name", "default"]].concat());
+    archive.put(&server.client_url, "value");
+    server.stop();
+    remove_data(&server);
+    for (moment, says) in [
+        (["--at", "2001-01-01 00:00"], "is before its first one"),
+        (["--at", "yesterday"], "write it like"),
+        (["--revision", "77"], "no history has this revision"),
+        (["--history", "abc"], "has no history 0000000000000abc"),
+    ] {
+        let refused = archive.restore(&server, &moment).expect_err(says);
+        assert!(refused.contains(says), "{refused}");
+    }
+    let data_dir = server.flag("--data-dir");
+    assert!(
+        !fs::exists(&data_dir).expect("it is asked")
+            && !fs::exists(data_dir + ".restoring").expect("it is asked")
+    );
+    for (args, says) in [
+        (
+            &["archive", "list", "--archive-url", &archive.url][..],
+            "name its key with --archive-key-file",
+        ),
+        (
+            &["snapshot", "restore", &archive.key, "--at", "1m ago"],
+            "is no archive",
+        ),
+        (
+            &["serve", "--archive-url", "s3:/bucket"],
+            "write s3://bucket/prefix",
+        ),
+    ] {
+        let refused = ended(args).expect_err(says);
+        assert!(refused.contains(says), "{refused}");
+    }
+}
+
+#[test]
+fn the_archive_has_no_key_that_signs_tokens() {
+    let folder = Folder::new();
+    let url = folder.0.join("archive").display().to_string();
+    let mut server = Server::ours_with(&["--archive-url", &url, "--archive-max-lag=100ms"]);
+    soon(
+        &server.client_url,
+        &["put", "key", "a value that can be found"],
+    );
+    let has_begun =
+        || ended(&["archive", "get", "key", "--archive-url", &url]).is_ok_and(|it| !it.is_empty());
+    until("the archive", has_begun);
+    server.stop();
+
+    let mut unpacked = Vec::new();
+    unpack(&folder.0, &mut unpacked);
+    let has = |bytes: &[u8]| unpacked.windows(bytes.len()).any(|it| it == bytes);
+    let pem = fs::read_to_string(server.folder.0.join("data/token.key")).expect("it is there");
+    let key = rcgen::KeyPair::from_pem(&pem).expect("it is a key");
+    // In PKCS #8, the secret of an Ed25519 key stands behind 16 bytes.
+    let secret = &key.serialized_der()[16..48];
+    assert!(has(key.public_key_raw()) && !has(secret) && !has(pem.as_bytes()));
+}
+
+/// Appends the content of all objects in a folder, by the layout of `library/archive/FORMAT.md`.
+fn unpack(folder: &std::path::Path, all: &mut Vec<u8>) {
+    for path in fs::read_dir(folder)
+        .expect("it is listed")
+        .map(|it| it.expect("it is listed").path())
+    {
+        match fs::read(&path) {
+            Ok(object) => zstd::stream::copy_decode(&object[5..object.len() - 4], &mut *all)
+                .expect("it is unpacked"),
+            Err(_) => unpack(&path, all),
+        }
+    }
+}
