@@ -22,7 +22,7 @@ impl Api {
     /// at once there.)
     pub(super) async fn check_addition(&self, before: &ReplicaStatus) -> Result<(), Status> {
         let voters: Vec<&Member> = before.members.iter().filter(|it| will_vote(it)).collect();
-        let started = voters.iter().filter(|it| self.is_started(it.id.0)).count();
+        let started = voters.iter().filter(|it| self.has_run(it)).count();
         let after = voters.len() + 1;
         // A single voter may always add a second one: no majority is lost that was there.
         if voters.len() > 1 && started < majority(after) {
@@ -44,7 +44,7 @@ impl Api {
     ) -> Result<(), Status> {
         let voters: Vec<&Member> = before.members.iter().filter(|it| votes(it)).collect();
         let rest: Vec<&Member> = voters.into_iter().filter(|it| it.id != leaves).collect();
-        let started = rest.iter().filter(|it| self.is_started(it.id.0)).count();
+        let started = rest.iter().filter(|it| self.has_run(it)).count();
         if rest.is_empty() || started < majority(rest.len()) {
             return Err(status::not_enough_started());
         }
@@ -52,6 +52,12 @@ impl Api {
             return Err(status::unhealthy());
         }
         Ok(())
+    }
+
+    /// Returns whether the member was ever started. A witness that came by `--join` alone has no name, but it votes only after it
+    /// has caught up.
+    fn has_run(&self, member: &Member) -> bool {
+        self.is_started(member.id.0) || (member.witness && votes(member))
     }
 
     /// Returns the members that answer at their peer port with their own id. Asks all at once.
