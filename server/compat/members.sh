@@ -1,4 +1,5 @@
-# Starts three members, for programs that use them while their leader is killed. Scripts in .ci read this. $kind is ours or etcd.
+# Starts three members, for programs that use them while members are killed. Scripts in .ci read this. $kind is ours, etcd, or witness:
+# then one of our three is a witness.
 
 ours=${LITTLE_RAFT:-target/release/little-raft}
 [ -n "${LITTLE_RAFT:-}" ] || cargo build -q --release
@@ -22,12 +23,16 @@ for n in 0 1 2; do
   peers[$endpoint]=http://127.0.0.1:${ports[n + 3]}
   cluster+=,$endpoint=${peers[$endpoint]}
 done
-export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=$(IFS=,; echo "${!peers[*]}")
+witness=
+[ "$kind" != witness ] || witness=$endpoint
+export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=$(printf '%s\n' "${!peers[@]}" | grep -vxF "$witness" | paste -sd,)
 urls=http://${ETCDCTL_ENDPOINTS//,/,http://}
 
 start_member() {
   local program=("$etcd")
   [ "$kind" = etcd ] || program=("$ours" serve)
+  [ -z "$witness" ] || program+=(--initial-witnesses "$witness")
+  [ "$1" != "$witness" ] || program+=(--witness)
   "${program[@]}" --name "$1" --data-dir "$dir/$1" --initial-cluster "${cluster#,}" \
     --listen-client-urls "http://$1" --advertise-client-urls "http://$1" \
     --listen-peer-urls "${peers[$1]}" --initial-advertise-peer-urls "${peers[$1]}" &>>"$dir/$1.log" &
@@ -48,6 +53,25 @@ kill_leader() {
 kill_leaders_until_end() {
   while ! timeout 10 tail --pid "$1" -f /dev/null; do kill_leader || true; done
 }
+
+# kill_in_turn_until_end PID COMMAND...: kills the next member every ten seconds, until this process ends. The member stays dead for five
+# seconds, and COMMAND must work without it. $dir/killed lists the members that were killed.
+kill_in_turn_until_end() {
+  local all=("${!peers[@]}") turn=0 victim pause
+  while ! timeout 5 tail --pid "$1" -f /dev/null; do
+    victim=${all[turn++ % 3]}
+    kill -0 "${members[$victim]}" || fail "$victim has ended by itself"
+    end "${members[$victim]}"
+    sleep 5 &
+    pause=$!
+    until_works 15 "${@:2}"
+    echo "$victim" >>"$dir/killed"
+    wait "$pause"
+    start_member "$victim"
+  done
+}
+
+each_was_killed() { [ -f "$dir/killed" ] && [ "$(sort -u "$dir/killed" | wc -l)" = 3 ]; }
 
 start_server() {
   "$@" &>>"$dir/${1##*/}.log" &
