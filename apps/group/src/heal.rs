@@ -4,27 +4,28 @@ use std::error::Error;
 
 use little_raft::heal::{Damage, HealError, Healing};
 
-use crate::ReplicaOptions;
+use crate::{ReplicaOptions, unfinished};
 
 impl ReplicaOptions {
     /// Opens a state machine, whose files in the data directory have the names `state`. Damaged files are moved aside, in that order,
     /// if another replica has the state. The replica's start then fetches it.
     ///
     /// # Errors
-    /// Those of `open`.
-    pub fn open_or_repair<M, E: Error>(
+    /// Those of `open`, and if a restore into the data directory has not ended.
+    pub fn open_or_repair<M, E: Error + 'static>(
         &self,
         state: &[&str],
         open: impl Fn() -> Result<M, E>,
         is_damage: impl Fn(&E) -> bool,
-    ) -> Result<M, E> {
+    ) -> Result<M, Box<dyn Error>> {
+        unfinished::refuse(&self.data_dir)?;
         match open() {
             Err(error)
                 if is_damage(&error) && self.repair(state, &Damage::State(error.to_string())) =>
             {
-                open()
+                Ok(open()?)
             }
-            opened => opened,
+            opened => Ok(opened?),
         }
     }
 

@@ -1,27 +1,36 @@
-//! The parts that all apps use: the options of a replica, its port for clients, and three replicas on one machine.
+//! The parts that all apps use: the options of a replica, its port for clients, its archive, and three replicas on one machine.
 
+mod archive;
 mod hang_up;
 mod heal;
+mod list;
 mod metrics;
 mod options;
 mod port;
 mod process;
 mod replace;
+mod replay;
+mod restore;
 mod seldom;
 mod skip;
 mod three;
+mod unfinished;
 mod web;
 
 use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
+pub use archive::Archiving;
 pub use hang_up::WatchedStream;
+pub use list::ArchiveCommand;
 pub use metrics::{METRICS_TYPE, metrics};
-pub use options::ReplicaOptions;
+pub use options::{ReplicaOptions, Started};
 pub use port::Port;
 pub use process::end_process_with;
 pub use replace::ReplaceOptions;
+pub use replay::{REPLAY, ReplayError, Replayed, Restorable};
+pub use restore::RestoreOptions;
 pub use seldom::Seldom;
 pub use skip::SkipOptions;
 pub use three::ThreeOptions;

@@ -4,9 +4,18 @@ use std::error::Error;
 use std::path::PathBuf;
 
 use little_raft::{Builder, Replica, StateMachine};
+use little_raft_archive::args::WriteArgs;
 use tokio::net::TcpListener;
 
+use crate::archive::{Archiving, keep_log};
 use crate::process::end_process_with_input;
+use crate::unfinished;
+
+/// The members of a group for which none are named.
+pub const ALONE: &str = "1=127.0.0.1:7000";
+
+/// A replica that runs, and its archive.
+pub type Started<M> = (Replica<M>, Archiving<M>);
 
 /// The options that each replica has, whatever it replicates.
 #[derive(clap::Args, Clone, Debug)]
@@ -15,7 +24,7 @@ pub struct ReplicaOptions {
     #[arg(long, default_value_t = 1)]
     pub id: u64,
     /// All replicas of the group with the addresses at which they hear each other, such as 1=10.0.0.1:7000,2=10.0.0.2:7000
-    #[arg(long, value_delimiter = ',', value_parser = member, default_value = "1=127.0.0.1:7000")]
+    #[arg(long, value_delimiter = ',', value_parser = member, default_value = ALONE)]
     pub members: Vec<(u64, String)>,
     /// Join a group that runs already. `replace` on another machine then accepts this replica
     #[arg(long)]
@@ -32,6 +41,9 @@ pub struct ReplicaOptions {
     /// End when the standard input ends
     #[arg(long, hide = true)]
     pub with_parent: bool,
+    /// The archive
+    #[command(flatten)]
+    pub archive: WriteArgs,
 }
 
 pub fn member(text: &str) -> Result<(u64, String), String> {
@@ -50,7 +62,7 @@ impl ReplicaOptions {
         listener.map_err(|error| format!("can't listen at {}: {error}", self.listen))
     }
 
-    /// Starts the replica of a group of this name. A program then calls [`end_process_with`](crate::end_process_with).
+    /// Starts the replica of a group of this name, and its archiver. A program then calls [`end_process_with`](crate::end_process_with).
     ///
     /// # Errors
     /// If the replica can't start.
@@ -58,7 +70,7 @@ impl ReplicaOptions {
         &self,
         name: &str,
         machine: M,
-    ) -> Result<Replica<M>, Box<dyn Error>> {
+    ) -> Result<Started<M>, Box<dyn Error>> {
         self.start_with(name, machine, |replica| replica)
     }
 
@@ -71,10 +83,12 @@ impl ReplicaOptions {
         name: &str,
         machine: M,
         set: impl FnOnce(Builder<M>) -> Builder<M>,
-    ) -> Result<Replica<M>, Box<dyn Error>> {
+    ) -> Result<Started<M>, Box<dyn Error>> {
+        unfinished::refuse(&self.data_dir)?;
         if self.with_parent {
             end_process_with_input();
         }
+        let archive = self.archive.open()?;
         // Groups of other programs with the same addresses are others.
         let replica = Replica::builder(self.id)
             .cluster_token(name)
@@ -85,8 +99,13 @@ impl ReplicaOptions {
             true => replica.join_once_added(members),
             false => replica.members(members),
         };
+        let replica = match archive.is_some() && machine.durable().is_some() {
+            true => keep_log(replica),
+            false => replica,
+        };
         let replica = set(replica).start(machine)?;
+        let archiving = Archiving::start(archive, &replica)?;
         eprintln!("replica {} has started", self.id);
-        Ok(replica)
+        Ok((replica, archiving))
     }
 }

@@ -10,28 +10,34 @@ use little_raft::heal::Damage;
 use little_raft::status::StatusWatch;
 use little_raft::{Replica, StateMachine};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::spawn_blocking;
 
-use crate::{ReplicaOptions, skip};
+use crate::{Archiving, ReplicaOptions, skip};
 
 /// Says on the standard error when this replica leads, and ends the process when the replica stops. SIGTERM stops it in order: a leader
-/// hands over first. After damage the process begins anew; `state` names the machine's files for that. Tests must not call it.
+/// archives its last writes, and hands over. After damage the process begins anew; `state` names the machine's files for that. Tests must
+/// not call it.
 ///
 /// # Errors
 /// If signals can't be heard.
 pub fn end_process_with<M: StateMachine>(
     replica: &Replica<M>,
+    archiving: &Archiving<M>,
     options: &ReplicaOptions,
     state: &'static [&str],
 ) -> io::Result<()> {
-    let (mut terminate, stopping) = (signal(SignalKind::terminate())?, replica.clone());
+    let mut terminate = signal(SignalKind::terminate())?;
+    let (stopping, archiver) = (replica.clone(), archiving.clone());
     tokio::spawn(async move {
         terminate.recv().await;
+        let _ = spawn_blocking(move || archiver.stop()).await;
         // The thread below tells how it has ended.
         let _ = stopping.stop().await;
     });
-    let (replica, options) = (replica.clone(), options.clone());
+    let (replica, archiving, options) = (replica.clone(), archiving.clone(), options.clone());
     thread::spawn(move || {
         tell_of_leadership(replica.watch_status());
+        archiving.stop();
         // This waits until its files are closed.
         let reason = replica.stop().wait().err().or(replica.stopped());
         end(&options, state, &reason.unwrap_or(StopReason::Requested));

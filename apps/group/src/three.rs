@@ -1,9 +1,12 @@
 //! Three replicas on this machine, each in a process of its own.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{env, io, thread};
+
+use little_raft_archive::args::WriteArgs;
 
 /// Time after which a replica that has ended starts again.
 const PAUSE: Duration = Duration::from_secs(3);
@@ -17,6 +20,9 @@ pub struct ThreeOptions {
     /// The port for clients of the first replica. Those of the others follow
     #[arg(long)]
     pub port: Option<u16>,
+    /// The archive of the three
+    #[command(flatten)]
+    pub archive: WriteArgs,
 }
 
 impl ThreeOptions {
@@ -42,6 +48,7 @@ impl ThreeOptions {
                 .args(["--id", &id.to_string(), "--listen", &listen])
                 .arg("--data-dir")
                 .arg(dir.join(id.to_string()))
+                .args(flags(&self.archive))
                 .stdin(Stdio::piped());
             thread::spawn(move || keep_running(id, &listen, replica))
         });
@@ -50,6 +57,20 @@ impl ThreeOptions {
         }
         Ok(())
     }
+}
+
+/// Returns the flags that give a replica this archive.
+fn flags(archive: &WriteArgs) -> Vec<OsString> {
+    let time = |it: Duration| Some(format!("{}ms", it.as_millis()).into());
+    let values = [
+        ("url", archive.archive_url.clone().map(Into::into)),
+        ("key-file", archive.archive_key_file.clone().map(Into::into)),
+        ("max-lag", time(archive.archive_max_lag)),
+        ("snapshot-interval", time(archive.archive_snapshot_interval)),
+        ("retention", time(archive.archive_retention)),
+    ];
+    let flag = |(name, value): (_, Option<_>)| Some([format!("--archive-{name}").into(), value?]);
+    values.into_iter().filter_map(flag).flatten().collect()
 }
 
 fn keep_running(id: u16, listen: &str, mut replica: Command) -> io::Result<()> {

@@ -40,7 +40,7 @@ impl StateMachine for Nothing {
 fn stop_a_replica_and_fail(directory: &str) {
     let members = format!("--members=1={}", address::free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
-    let replica = options.replica.start("test", Nothing).expect("it starts");
+    let (replica, _) = options.replica.start("test", Nothing).expect("it starts");
     let _ = replica.stop().wait();
     // A thread that ends the process would do it now.
     thread::sleep(Duration::from_millis(300));

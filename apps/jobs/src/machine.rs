@@ -2,8 +2,10 @@
 
 use std::io::{self, BufWriter, Read, Write};
 use std::ops::Bound;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use apps_group::Restorable;
 use bytes::Bytes;
 use little_raft::{Entry, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
@@ -157,6 +159,14 @@ impl StateMachine for Machine {
 
     fn digest(&self) -> Option<u64> {
         Some(self.digest)
+    }
+}
+
+impl Restorable for Machine {
+    const GROUP: &str = "jobs";
+
+    fn create(_: &Path) -> io::Result<Self> {
+        Ok(Self::default())
     }
 }
 

@@ -20,10 +20,13 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use apps_group::{Port, ReplaceOptions, ReplicaOptions, SkipOptions, ThreeOptions};
+use apps_group::{
+    ArchiveCommand, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions, ThreeOptions,
+};
 use clap::Parser;
 use mimalloc::MiMalloc;
 
+use crate::machine::Machine;
 use crate::service::Service;
 
 /// It gives the memory of a backlog back. The system's allocator keeps it.
@@ -51,6 +54,11 @@ enum Options {
     Replace(ReplaceOptions),
     /// Skips an entry at which the replicas stop at each start, and keeps all others
     Skip(SkipOptions),
+    /// Looks into an archive
+    #[command(subcommand)]
+    Archive(ArchiveCommand),
+    /// Makes the data directory of one replica of a new group, which begins at a moment of an archive
+    Restore(RestoreOptions),
 }
 
 fn main() -> ExitCode {
@@ -62,6 +70,8 @@ fn main() -> ExitCode {
         } => serve(&replica, max_job_size),
         Options::Replace(options) => options.run(),
         Options::Skip(options) => options.run(),
+        Options::Archive(command) => command.run(),
+        Options::Restore(options) => options.run::<Machine>(),
     })
 }
 
@@ -69,7 +79,7 @@ fn main() -> ExitCode {
 async fn serve(options: &ReplicaOptions, max_job_size: usize) -> Result<(), Box<dyn Error>> {
     let mut port = Port::new(options.bind().await?)?;
     let service = Service::start(options, max_job_size)?;
-    apps_group::end_process_with(&service.replica, options, &[])?;
+    apps_group::end_process_with(&service.replica, &service.archiving, options, &[])?;
     loop {
         let (stream, _) = port.accept().await;
         let service = Arc::clone(&service);

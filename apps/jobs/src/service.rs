@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use apps_group::{ReplicaOptions, patiently};
+use apps_group::{Archiving, ReplicaOptions, Restorable, patiently};
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError};
 use thiserror::Error;
@@ -22,6 +22,8 @@ use crate::machine::{Command, Machine, News};
 pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
+    /// Its archive.
+    pub archiving: Archiving<Machine>,
     /// Tells when there may be jobs.
     pub news: watch::Receiver<News>,
     /// Who waits for a job.
@@ -68,13 +70,16 @@ impl Service {
     ) -> Result<Arc<Self>, Box<dyn Error>> {
         let machine = Machine::default();
         let news = machine.news();
-        let replica = options.start_with("jobs", machine, |replica| disk::set(replica, options))?;
+        let (replica, archiving) = options.start_with(Machine::GROUP, machine, |replica| {
+            disk::set(replica, options)
+        })?;
         let first = Client {
             replica: options.id,
             connection: replica.time(),
         };
         let service = Arc::new(Self {
             replica,
+            archiving,
             news,
             line: Line::default(),
             clients: Clients::new(first),

@@ -272,5 +272,8 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
             .leader
             .map_or_else(|| "none".to_owned(), |id| id.to_string()),
     );
+    for (name, _, value) in service.archiving.numbers() {
+        page.add(&name.replace('_', "-"), value);
+    }
     Ok(page.0)
 }

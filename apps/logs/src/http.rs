@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use apps_group::Archiving;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
@@ -41,7 +42,7 @@ impl Client {
             let replica = Replica::builder(1).members([(1, "in memory")]);
             let replica = replica.storage(MemoryStorage::new());
             let replica = replica.cluster(MemoryCluster::new().link(1));
-            replica.start(machine)
+            replica.start(machine).map(|it| (it, Archiving::default()))
         };
         let files = Files::open(Arc::new(SimDisk::default()), "lines".into());
         let machine = Machine::new(files.expect("it is empty"));

@@ -43,7 +43,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use apps_group::{ReplaceOptions, ReplicaOptions, SkipOptions, ThreeOptions, WebOptions};
+use apps_group::{
+    ArchiveCommand, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions, ThreeOptions,
+    WebOptions,
+};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post};
@@ -51,6 +54,7 @@ use clap::Parser;
 use mimalloc::MiMalloc;
 
 use crate::logs::Keep;
+use crate::machine::Machine;
 use crate::port::Server;
 use crate::service::Service;
 use crate::users::Users;
@@ -108,6 +112,11 @@ enum Options {
     Replace(ReplaceOptions),
     /// Skips an entry at which the replicas stop at each start, and keeps all others
     Skip(SkipOptions),
+    /// Looks into an archive
+    #[command(subcommand)]
+    Archive(ArchiveCommand),
+    /// Makes the data directory of one replica of a new group, which begins at a moment of an archive
+    Restore(RestoreOptions),
 }
 
 #[tokio::main]
@@ -134,6 +143,8 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         }
         Options::Replace(options) => options.run()?,
         Options::Skip(options) => options.run()?,
+        Options::Archive(command) => command.run()?,
+        Options::Restore(options) => options.run::<Machine>()?,
         Options::Tail {
             query,
             addresses,
@@ -157,7 +168,12 @@ async fn serve(
     let listener = options.bind().await?;
     let address = listener.local_addr()?;
     let service = Service::start(options, keep)?;
-    apps_group::end_process_with(&service.replica, options, &[service::LINES])?;
+    apps_group::end_process_with(
+        &service.replica,
+        &service.archiving,
+        options,
+        &[service::LINES],
+    )?;
     let has_login = users.is_some();
     let server = Server {
         is_relp_local: has_login,

@@ -2,9 +2,10 @@
 
 use std::error::Error;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
-use apps_group::{ReplicaOptions, patiently};
+use apps_group::{Archiving, ReplicaOptions, Restorable, Started, patiently};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::{Replica, Status};
 use sha2::{Digest, Sha256};
@@ -31,6 +32,8 @@ const DECODERS_MAX: usize = 16;
 pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
+    /// Its archive.
+    pub archiving: Archiving<Machine>,
     /// Tells of new lines.
     pub news: broadcast::Sender<Arc<[Line]>>,
     /// The memory for messages that are under way.
@@ -39,6 +42,14 @@ pub struct Service {
     readers: Arc<Semaphore>,
     /// A permit for each byte that may be decoded at a time.
     decoders: Arc<Semaphore>,
+}
+
+impl Restorable for Machine {
+    const GROUP: &str = FORMAT;
+
+    fn create(dir: &Path) -> io::Result<Self> {
+        Files::open_real(dir.join(LINES)).map(Self::new)
+    }
 }
 
 impl Service {
@@ -51,7 +62,7 @@ impl Service {
         let is_damage = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
         let files = options.open_or_repair(&[LINES], open, is_damage)?;
         Self::with(Machine::new(files), keep, |machine| {
-            options.start(FORMAT, machine)
+            options.start(Machine::GROUP, machine)
         })
     }
 
@@ -62,12 +73,13 @@ impl Service {
     pub fn with<E>(
         machine: Machine,
         keep: Keep,
-        start: impl FnOnce(Machine) -> Result<Replica<Machine>, E>,
+        start: impl FnOnce(Machine) -> Result<Started<Machine>, E>,
     ) -> Result<Arc<Self>, E> {
         let news = machine.news();
-        let replica = start(machine)?;
+        let (replica, archiving) = start(machine)?;
         Ok(Arc::new(Self {
             replica,
+            archiving,
             news,
             memory: MemoryBudget::new(),
             keep,

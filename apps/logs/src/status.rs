@@ -39,6 +39,7 @@ pub async fn metrics(State(service): State<Arc<Service>>) -> Result<impl IntoRes
             logs.last_line(),
         ),
     ];
+    let own = [&own[..], &service.archiving.numbers()].concat();
     let page = apps_group::metrics("logs", &status, &own);
     Ok(([(header::CONTENT_TYPE, METRICS_TYPE)], page))
 }

@@ -6,6 +6,7 @@ mod address;
 mod failure;
 mod files;
 mod http;
+mod past;
 mod service;
 mod state;
 mod statements;
@@ -14,13 +15,18 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use apps_group::{Port, ReplaceOptions, ReplicaOptions, SkipOptions, ThreeOptions, WebOptions};
+use apps_group::{
+    ArchiveCommand, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions,
+    ThreeOptions, WebOptions,
+};
 use clap::Parser;
 use tokio::runtime;
 
 use crate::files::directory;
 use crate::http::{Site, SiteOptions, connections};
+use crate::past::ExportOptions;
 use crate::service::Service;
+use crate::state::machine::Machine;
 
 /// The port that libSQL's own server has.
 const PORT: u16 = 8080;
@@ -41,6 +47,13 @@ enum Options {
     Replace(ReplaceOptions),
     /// Skips an entry at which the replicas stop at each start, and keeps all others
     Skip(SkipOptions),
+    /// Looks into an archive
+    #[command(subcommand)]
+    Archive(ArchiveCommand),
+    /// Makes the data directory of one replica of a new group, which begins at a moment of an archive
+    Restore(RestoreOptions),
+    /// Writes one database into an SQLite file, as it was at a moment of an archive
+    Export(ExportOptions),
 }
 
 #[derive(clap::Args)]
@@ -64,6 +77,9 @@ fn main() -> ExitCode {
         Options::Serve(options) => serve(&options),
         Options::Replace(options) => options.run(),
         Options::Skip(options) => options.run(),
+        Options::Archive(command) => command.run(),
+        Options::Restore(options) => options.run::<Machine>(),
+        Options::Export(options) => options.run(),
     })
 }
 
@@ -88,7 +104,12 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     // This raises the limit of open files, which says how many databases stay open.
     let port = Port::new(listener)?;
     let service = Service::start(&options.replica)?;
-    apps_group::end_process_with(&service.replica, &options.replica, &directory::STATE)?;
+    apps_group::end_process_with(
+        &service.replica,
+        &service.archiving,
+        &options.replica,
+        &directory::STATE,
+    )?;
     let (has_login, domain) = (token.is_some(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use apps_group::{ReplicaOptions, patiently};
+use apps_group::{Archiving, ReplicaOptions, Restorable, patiently};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::status::StatusWatch;
 use little_raft::{Replica, ReplicaId};
@@ -36,6 +36,8 @@ type Reader = oneshot::Sender<Result<(), ReadError>>;
 pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
+    /// Its archive.
+    pub archiving: Archiving<Machine>,
     /// Its state.
     pub state: Arc<Shared>,
     /// The present term and its leader.
@@ -59,7 +61,7 @@ impl Service {
         let open = || Machine::open(&options.data_dir);
         let machine = options.open_or_repair(&STATE, open, PagesError::is_damage)?;
         let state = Arc::clone(&machine.shared);
-        let replica = options.start("sql", machine)?;
+        let (replica, archiving) = options.start(Machine::GROUP, machine)?;
         state.databases.look_after()?;
         let (sender, leadership) = watch::channel(None);
         tokio::spawn(follow_leadership(replica.watch_status(), sender));
@@ -67,6 +69,7 @@ impl Service {
         tokio::spawn(pass_barriers(replica.clone(), waiting));
         Ok(Arc::new(Self {
             replica,
+            archiving,
             state,
             leadership,
             commits: AtomicU64::default(),

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use apps_group::REPLAY;
 use tempfile::NamedTempFile;
 
 /// The folder with the files of all databases.
@@ -25,7 +26,7 @@ pub fn beside(database: &Path, suffix: &str) -> PathBuf {
     path.into()
 }
 
-/// Creates the directory if it is missing, and removes unfinished files.
+/// Creates the directory if it is missing, and removes unfinished files and replays.
 ///
 /// # Errors
 /// Those of the disk.
@@ -35,6 +36,9 @@ pub fn prepare(directory: &Path) -> io::Result<()> {
     builder.create(directory.join(DATABASES))?;
     for path in files_that_begin(directory, UNFINISHED)? {
         fs::remove_file(path)?;
+    }
+    for path in files_that_begin(directory, REPLAY)? {
+        fs::remove_dir_all(path)?;
     }
     // A killed process may have renamed a file only in the system's memory.
     flush_names(&directory.join(DATABASES))?;

@@ -3,10 +3,12 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use rusqlite::Connection;
 
+use crate::files::header;
 use crate::files::open::OpenFile;
-use crate::files::pages::{self, Page, PagesError, Stamp, count, numbers};
+use crate::files::pages::{self, LOCK_PAGE, PAGE_BYTES, Page, PagesError, Stamp, count, numbers};
 
 /// The database as it was when this was opened.
 pub struct View {
@@ -74,4 +76,26 @@ impl View {
         }
         Ok(())
     }
+
+    /// Writes all as a plain SQLite file.
+    ///
+    /// # Errors
+    /// Those of both sides.
+    pub fn write_plain(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut pages = self.pages();
+        pages.try_for_each(|page| out.write_all(&plain(page.map_err(io::Error::other)?)))
+    }
+}
+
+/// Returns the bytes that a plain file has for this page.
+pub fn plain(page: Page) -> Bytes {
+    let mut content = page.content.to_vec();
+    if page.number == 1 {
+        header::for_backup(&mut content);
+    }
+    if page.number == LOCK_PAGE + 1 {
+        // Replicas leave out the page before this one, but it has its place in a file.
+        content.splice(..0, [0; PAGE_BYTES]);
+    }
+    content.into()
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -21,8 +21,7 @@ use tokio::time::timeout;
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::files::directory::{create_unfinished, free_bytes};
-use crate::files::header;
-use crate::files::pages::{LOCK_PAGE, PAGE_BYTES, Page};
+use crate::files::pages::PAGE_BYTES;
 use crate::files::view::View;
 use crate::http::pipes::{SILENCE, written_by};
 use crate::http::{Site, upload};
@@ -53,23 +52,10 @@ pub async fn save(
         (CONTENT_LENGTH, length.to_string()),
     ];
     let body = written_by(move |out| {
-        let (_thread, mut pages) = (thread, view.pages());
-        pages.try_for_each(|page| out.write_all(&plain(page.map_err(io::Error::other)?)))
+        let _thread = thread;
+        view.write_plain(out)
     });
     Ok((headers, body))
-}
-
-/// Returns the bytes that a plain file has for this page.
-pub fn plain(page: Page) -> Bytes {
-    let mut content = page.content.to_vec();
-    if page.number == 1 {
-        header::for_backup(&mut content);
-    }
-    if page.number == LOCK_PAGE + 1 {
-        // Replicas leave out the page before this one, but it has its place in a file.
-        content.splice(..0, [0; PAGE_BYTES]);
-    }
-    content.into()
 }
 
 /// Replaces a database by a file.

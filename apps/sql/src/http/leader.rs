@@ -69,7 +69,7 @@ pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -
     }
 }
 
-/// Has the leader take an upload, where it waits for its turn like any other write. Its body is not kept, so there is one attempt.
+/// Has the leader take an upload or a restore, where it waits for its turn like any other write. Its body is not kept, so there is one attempt.
 pub async fn pass_upload(
     State(site): State<Arc<Site>>,
     request: Request,

@@ -76,6 +76,7 @@ fn page(site: &Site) -> String {
             databases.len() as u64,
         ),
     ];
+    let own = [&own[..], &service.archiving.numbers()].concat();
     let mut page = apps_group::metrics("sql", &service.replica.status(), &own);
     for (name, kind, help, value) in SERIES {
         let name = format!("sql_database_{name}");

@@ -17,6 +17,7 @@ mod namespaces_tests;
 mod peers;
 mod pipes;
 mod repair;
+mod restore;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -35,6 +36,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Json, Router};
 use little_raft::ReplicaId;
+use tokio::sync::Semaphore;
 
 use crate::failure::Failure;
 use crate::http::access::{for_database, for_operator};
@@ -68,6 +70,8 @@ pub struct Site {
     streams: Arc<Streams>,
     /// The last term in which this replica, as the leader, has applied all entries of earlier terms.
     caught_up_term: AtomicU64,
+    /// It has one permit, because each replay of the archive takes the room of all databases.
+    restoring: Arc<Semaphore>,
 }
 
 impl Site {
@@ -82,6 +86,7 @@ impl Site {
             options,
             streams,
             caught_up_term: AtomicU64::default(),
+            restoring: Arc::new(Semaphore::new(1)),
         })
     }
 
@@ -110,7 +115,12 @@ impl Site {
         let of_database = at_leader(calls)
             .route_layer(for_database)
             .route("/file", files);
+        // A second attempt could undo what clients have written after the first.
+        let restore = post(restore::restore)
+            .route_layer(from_fn_with_state(budget.clone(), collect))
+            .route_layer(from_fn_with_state(Arc::clone(&self), pass_upload));
         let of_operator = at_leader(namespaces())
+            .route("/v1/namespaces/{name}/restore", restore)
             .route("/metrics", get(metrics::metrics))
             .route("/replica/{cluster}/databases", get(repair::inventory))
             .route(
@@ -156,9 +166,11 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let status = match self.code {
             "AUTH_REJECTED" => StatusCode::UNAUTHORIZED,
-            "NAMESPACE_NOT_FOUND" => StatusCode::NOT_FOUND,
+            "NAMESPACE_NOT_FOUND" | "MOMENT_NOT_FOUND" => StatusCode::NOT_FOUND,
             "OUTCOME_UNKNOWN" => StatusCode::BAD_GATEWAY,
-            "NO_LEADER" | "SQLITE_BUSY" | "DATABASE_DAMAGED" => StatusCode::SERVICE_UNAVAILABLE,
+            "NO_LEADER" | "SQLITE_BUSY" | "DATABASE_DAMAGED" | "ARCHIVE_FAILED" => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             _ => StatusCode::BAD_REQUEST,
         };
         let is_leaderless = self.code == "NO_LEADER";

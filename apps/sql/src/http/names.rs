@@ -73,7 +73,7 @@ pub fn check(name: &str) -> Result<(), Failure> {
 /// Answers a call for an unknown page. Some clients drop the last part of a URL that doesn't end with a slash.
 pub async fn not_found() -> Response {
     let text = "there is no such page. Clients connect to http://HOST:PORT/dev/NAME/, with the slash at the end. Other pages are \
-                /dev/NAME/file, /v1/namespaces, and below /v1/namespaces/NAME: /create, /fork/TO and /config";
+                /dev/NAME/file, /v1/namespaces, and below /v1/namespaces/NAME: /create, /fork/TO, /restore and /config";
     refuse(StatusCode::NOT_FOUND, Failure::invalid(text))
 }
 

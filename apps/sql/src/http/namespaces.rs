@@ -6,6 +6,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use bytesize::ByteSize;
+use little_raft_archive::time::Utc;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::task::spawn_blocking;
 
@@ -13,6 +14,7 @@ use crate::failure::Failure;
 use crate::files::directory::free_bytes;
 use crate::files::turns::lock;
 use crate::http::calls::parse;
+use crate::http::restore::{self, Timestamp};
 use crate::http::{Site, access, names};
 use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
@@ -23,7 +25,7 @@ use crate::statements::statistics::Slow;
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 /// The room that a fork leaves on the leader's disk, for the log.
-const SPARE_BYTES: u64 = 256 << 20;
+pub const SPARE_BYTES: u64 = 256 << 20;
 
 /// New settings. One that is `null` gets its default. Unknown ones are refused, because they might be meant to protect the database.
 #[derive(Default, Deserialize)]
@@ -35,6 +37,8 @@ struct Config {
     statement_timeout_ms: Option<Option<u32>>,
     #[serde(deserialize_with = "given")]
     token: Option<Option<String>>,
+    /// Only a fork takes it.
+    timestamp: Option<Timestamp>,
 }
 
 fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<Option<T>, D::Error> {
@@ -85,13 +89,29 @@ fn describe(service: &Service, name: String, record: &Record) -> Option<Descript
 #[derive(Serialize)]
 pub struct List {
     namespaces: Vec<Description>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive: Option<ArchiveStatus>,
+}
+
+/// The state of the archive. Both are `null` while it is up to date.
+#[derive(Serialize)]
+struct ArchiveStatus {
+    behind_since: Option<String>,
+    error: Option<String>,
 }
 
 /// Lists all databases.
 pub async fn list(State(site): State<Arc<Site>>) -> Result<Json<List>, Failure> {
     site.service.barrier().await?;
+    let archive = site.service.archiving.status().map(|it| ArchiveStatus {
+        behind_since: it.behind_since.map(|since| Utc(since).to_string()),
+        error: it.error,
+    });
     let namespaces = spawn_blocking(move || describe_all(&site.service)).await?;
-    Ok(Json(List { namespaces }))
+    Ok(Json(List {
+        namespaces,
+        archive,
+    }))
 }
 
 /// Describes one database.
@@ -114,7 +134,7 @@ pub async fn create(
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name)?;
-    let action = Action::Create(name, settings(&site, &body)?);
+    let action = Action::Create(name, settings(&site, config(&body)?)?);
     spawn_blocking(move || carry_out(&site.service, action, origin)).await?
 }
 
@@ -126,7 +146,7 @@ pub async fn configure(
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name)?;
-    let action = Action::Configure(name, settings(&site, &body)?);
+    let action = Action::Configure(name, settings(&site, config(&body)?)?);
     spawn_blocking(move || carry_out(&site.service, action, origin)).await?
 }
 
@@ -140,7 +160,7 @@ pub async fn remove(
     spawn_blocking(move || carry_out(&site.service, Action::Delete(name), origin)).await?
 }
 
-/// Copies a database as it is at one moment of this call.
+/// Copies a database as it is at one moment of this call, or as it was at the body's `timestamp`.
 pub async fn fork(
     State(site): State<Arc<Site>>,
     Extension(origin): Extension<Origin>,
@@ -148,15 +168,19 @@ pub async fn fork(
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name).and(names::check(&to))?;
-    let settings = settings(&site, &body)?;
+    let mut config = config(&body)?;
+    let (timestamp, settings) = (config.timestamp.take(), settings(&site, config)?);
     site.service.barrier().await?;
+    if site.service.find(&to).is_some() {
+        return Err(Failure::exists(&to));
+    }
+    if let Some(at) = timestamp {
+        return restore::fork(site, (name, at), (to, settings), origin).await;
+    }
     let (source, record) = site
         .service
         .find(&name)
         .ok_or_else(|| Failure::missing(&name))?;
-    if site.service.find(&to).is_some() {
-        return Err(Failure::exists(&to));
-    }
     if free_bytes(site.service.state.databases.directory())? < record.bytes() + SPARE_BYTES {
         let text = "the leader's disk has no room for a copy of the database";
         return Err(Failure::new("SQLITE_FULL", text));
@@ -170,11 +194,19 @@ fn carry_out(service: &Service, action: Action, origin: Origin) -> Result<(), Fa
     service.carry_out(&Command { action, receipts }, origin.term)
 }
 
-fn settings(site: &Site, body: &[u8]) -> Result<NewSettings, Failure> {
-    let config: Config = match body.is_empty() {
-        true => Config::default(),
-        false => parse(body)?,
-    };
+fn config(body: &[u8]) -> Result<Config, Failure> {
+    match body.is_empty() {
+        true => Ok(Config::default()),
+        false => parse(body),
+    }
+}
+
+fn settings(site: &Site, config: Config) -> Result<NewSettings, Failure> {
+    if config.timestamp.is_some() {
+        return Err(Failure::invalid(
+            "only /fork/TO and /restore take a timestamp",
+        ));
+    }
     if let Some(Some(token)) = &config.token {
         check_token(site, token)?;
     }

@@ -9,7 +9,8 @@ use rusqlite::Connection;
 use tempfile::NamedTempFile;
 
 use crate::files::pages::{LOCK_PAGE, PAGE_BYTES, Page};
-use crate::http::file::{check_room, plain, receive};
+use crate::files::view::plain;
+use crate::http::file::{check_room, receive};
 use crate::http::upload::replace;
 use crate::state::tests::dump;
 use crate::statements::client::Caller;

@@ -1,6 +1,7 @@
 //! Transactions that end badly, and their clients, at a group of one replica.
 
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use apps_group::ReplicaOptions;
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
+use clap::{Args, FromArgMatches};
 use rusqlite::Connection;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -37,6 +39,18 @@ pub struct Database {
     _dir: TempDir,
 }
 
+/// Returns the options of a replica that is alone in its group.
+pub fn options_in(dir: &Path) -> ReplicaOptions {
+    let members = format!("--members=1={}", free_address());
+    let data_dir = format!("--data-dir={}", dir.display());
+    parse(&["--listen=127.0.0.1:0", &members, &data_dir])
+}
+
+pub fn parse<T: Args + FromArgMatches>(flags: &[&str]) -> T {
+    let command = T::augment_args(clap::Command::new("sql").no_binary_name(true));
+    T::from_arg_matches(&command.get_matches_from(flags)).expect("they are right")
+}
+
 impl Database {
     pub fn new() -> Self {
         Self::with(SiteOptions::default())
@@ -45,15 +59,7 @@ impl Database {
     pub fn with(site: SiteOptions) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let runtime = Runtime::new().expect("it starts");
-        let options = ReplicaOptions {
-            id: 1,
-            members: vec![(1, free_address().to_string())],
-            join: false,
-            data_dir: dir.path().to_owned(),
-            listen: "127.0.0.1:0".to_owned(),
-            no_heal: false,
-            with_parent: false,
-        };
+        let options = options_in(dir.path());
         let started = runtime.block_on(async { Service::start(&options) });
         let service = started.expect("it starts");
         let database = Self {

@@ -1,0 +1,137 @@
+//! The groups of an app that share an archive. The tests of the apps include this file.
+
+// Each test uses only a part of this file.
+#![allow(dead_code)]
+
+#[path = "program.rs"]
+pub mod program;
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime};
+
+use tempfile::TempDir;
+
+use self::program::{Program, free_address};
+
+/// The data directories of one group, and its archive.
+pub struct Archived {
+    path: &'static str,
+    directory: TempDir,
+    size: u64,
+    members: String,
+    pub max_lag: &'static str,
+}
+
+impl Archived {
+    /// Prepares a group of so many replicas of the program at this path.
+    pub fn new(path: &'static str, size: u64) -> Self {
+        let members = Vec::from_iter((1..=size).map(|id| format!("{id}={}", free_address())));
+        Self {
+            path,
+            directory: tempfile::tempdir().expect("a directory"),
+            size,
+            members: format!("--members={}", members.join(",")),
+            max_lag: "20ms",
+        }
+    }
+
+    /// Returns a path in the directory of this test.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Starts all replicas, and doesn't wait for the archive.
+    pub fn serve(&self, flags: &[&str]) -> Vec<Program> {
+        let serve = |id| {
+            let mut command = self.command(&["serve", "--archive-url=archive"]);
+            command.args(["--archive-max-lag", self.max_lag]);
+            Program::serve(command.args(self.member(id)).args(flags))
+        };
+        (1..=self.size).map(serve).collect()
+    }
+
+    /// Starts all replicas, and waits until the archive has a moment of them.
+    pub fn start(&self, flags: &[&str]) -> Vec<Program> {
+        let replicas = self.serve(flags);
+        eventually(|| {
+            let list = self.run(&["archive", "list", "--archive-url=archive"])?;
+            let newest = list.rsplit(" of cluster ").next().unwrap_or_default();
+            newest.contains("\n  from ").then_some(()).ok_or(list)
+        });
+        replicas
+    }
+
+    /// Returns the present moment, once it can be restored. All later writes come after it, also by the group's clock.
+    pub fn moment(&self) -> String {
+        let moment = now();
+        eventually(|| self.run(&["restore", "archive", "--dry-run", "--at", &moment]));
+        moment
+    }
+
+    /// Removes the data of all replicas, and restores them to a moment. Their marks stay beside the directories.
+    pub fn restore(&self, moment: &str) {
+        let restore = |id: u64, flags: &[&str]| {
+            fs::remove_dir_all(self.path(&id.to_string())).expect("it has had data");
+            self.restore_one(id, flags).expect("it is restored")
+        };
+        let said = restore(1, &["--at", moment]);
+        for id in 2..=self.size {
+            let mut words = said.split(' ').skip_while(|it| *it != "--history");
+            restore(id, &["--history", words.nth(1).expect("it is printed")]);
+        }
+    }
+
+    pub fn restore_one(&self, id: u64, flags: &[&str]) -> Result<String, String> {
+        self.run_for(id, &[&["restore", "archive"], flags].concat())
+    }
+
+    /// Runs a command with the flags of one replica.
+    pub fn run_for(&self, id: u64, words: &[&str]) -> Result<String, String> {
+        outcome(self.command(words).args(self.member(id)))
+    }
+
+    /// Runs a command in the directory of this test. Returns its output, or its complaint.
+    pub fn run(&self, words: &[&str]) -> Result<String, String> {
+        outcome(&mut self.command(words))
+    }
+
+    fn command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new(self.path);
+        command.current_dir(&self.directory).args(words);
+        command
+    }
+
+    fn member(&self, id: u64) -> [String; 3] {
+        let members = self.members.clone();
+        [format!("--id={id}"), members, format!("--data-dir={id}")]
+    }
+}
+
+fn outcome(command: &mut Command) -> Result<String, String> {
+    let output = command.output().expect("it starts");
+    let text = |bytes| String::from_utf8(bytes).expect("it is text");
+    match output.status.success() {
+        true => Ok(text(output.stdout)),
+        false => Err(text(output.stderr)),
+    }
+}
+
+/// Returns the present time, as `--at` takes it.
+pub fn now() -> String {
+    humantime::format_rfc3339_nanos(SystemTime::now()).to_string()
+}
+
+/// Repeats an attempt until it succeeds, for a minute at most.
+pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let begun = Instant::now();
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(error) => assert!(begun.elapsed() < Duration::from_secs(60), "{error}"),
+        }
+        thread::sleep(Duration::from_millis(50));
+    }
+}

@@ -1,0 +1,79 @@
+//! A queue goes back to a moment of its archive. What all apps share of that is tested here, too.
+
+#[path = "../../group/tests/common/archived.rs"]
+mod archived;
+
+use std::fs;
+
+use archived::program::Program;
+use archived::{Archived, eventually};
+
+const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
+
+fn ask(jobs: &Program, request: &str) -> String {
+    eventually(|| {
+        let answer = jobs.exchange(&format!("{request}\r\nquit\r\n"));
+        match answer.contains("INTERNAL_ERROR") {
+            true => Err(answer),
+            false => Ok(answer),
+        }
+    })
+}
+
+#[test]
+fn a_deleted_job_comes_back_on_three_replicas() {
+    let group = Archived::new(JOBS, 3);
+    let jobs = group.start(&[]);
+    assert_eq!(ask(&jobs[0], "put 0 0 60 3\r\nold"), "INSERTED 1\r\n");
+    let before = group.moment();
+    assert_eq!(ask(&jobs[1], "delete 1"), "DELETED\r\n");
+    group.moment();
+    drop(jobs);
+
+    group.restore(&before);
+    let jobs = group.start(&[]);
+    for replica in &jobs {
+        assert_eq!(ask(replica, "peek 1"), "FOUND 1 3\r\nold\r\n");
+    }
+    assert_eq!(ask(&jobs[2], "put 0 0 60 3\r\nnew"), "INSERTED 2\r\n");
+    assert!(ask(&jobs[0], "stats").contains("archive-is-writer: "));
+    let later = group.moment();
+    drop(jobs);
+
+    group.restore(&later);
+    assert_eq!(ask(&group.serve(&[])[0], "peek 2"), "FOUND 2 3\r\nnew\r\n");
+}
+
+#[test]
+fn a_replica_archives_its_last_writes_at_sigterm() {
+    // A slow disk may need more than the two seconds that the archiver gets. Then all is tried again.
+    eventually(|| {
+        let mut group = Archived::new(JOBS, 1);
+        group.max_lag = "1h";
+        let mut jobs = group.serve(&[]).remove(0);
+        ask(&jobs, "put 0 0 60 4\r\nlast");
+        jobs.terminate();
+        fs::remove_dir_all(group.path("1")).expect("it has had data");
+        group.restore_one(1, &[])?;
+        let found = ask(&group.serve(&[])[0], "peek 1");
+        found.contains("last").then_some(()).ok_or(found)
+    });
+}
+
+#[test]
+fn a_restore_that_fails_leaves_nothing_that_starts() {
+    let group = Archived::new(JOBS, 1);
+    drop(group.start(&[]));
+    let complaint = |flags: &[&str]| group.restore_one(1, flags).expect_err("it fails");
+    assert!(complaint(&[]).contains("is not empty"));
+
+    fs::remove_dir_all(group.path("1")).expect("it has had data");
+    assert!(complaint(&["--at=2001-01-01 00:00"]).contains("before its first one"));
+    assert_eq!(fs::read_dir(group.path("1")).map_or(0, Iterator::count), 0);
+
+    // A crash leaves this folder.
+    fs::create_dir_all(group.path("1/restoring")).expect("it is made");
+    assert!(complaint(&[]).contains("has not ended"));
+    let served = group.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
+    assert!(served.is_err_and(|it| it.contains("has not ended")));
+}

@@ -1,0 +1,49 @@
+//! The lines go back to a moment of their archive.
+
+#[path = "../../group/tests/common/archived.rs"]
+mod archived;
+
+use std::time::SystemTime;
+
+use archived::Archived;
+use archived::program::Program;
+use serde_json::{Value, json};
+
+fn push(logs: &Program, text: &str) {
+    let now = SystemTime::UNIX_EPOCH.elapsed().expect("it is later");
+    let values = [[&now.as_nanos().to_string(), text]];
+    let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
+    let (status, answer) = logs.call("POST /loki/api/v1/push", &body.to_string());
+    assert_eq!(status, 204, "{answer}");
+}
+
+fn lines(logs: &Program) -> Vec<Value> {
+    let query = "GET /loki/api/v1/query_range?query=%7B%7D&direction=forward";
+    let (_, text) = logs.call(query, "");
+    let answer: Value = serde_json::from_str(&text).expect(&text);
+    let values = answer["data"]["result"][0]["values"].as_array();
+    Vec::from_iter(values.expect(&text).iter().map(|it| it[1].clone()))
+}
+
+#[test]
+fn a_group_goes_on_from_the_moment_before_a_mistake() {
+    let group = Archived::new(env!("CARGO_BIN_EXE_logs"), 1);
+    let logs = group.start(&[]).remove(0);
+    push(&logs, "old");
+    let before = group.moment();
+    push(&logs, "a password");
+    group.moment();
+    drop(logs);
+
+    group.restore(&before);
+    let logs = group.start(&[]).remove(0);
+    push(&logs, "new");
+    assert_eq!(lines(&logs), ["old", "new"]);
+    let (_, metrics) = logs.call("GET /metrics", "");
+    assert!(metrics.contains("\nlogs_archive_is_writer 1\n"));
+    let later = group.moment();
+    drop(logs);
+
+    group.restore(&later);
+    assert_eq!(lines(&group.start(&[])[0]), ["old", "new"]);
+}

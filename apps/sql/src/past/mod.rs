@@ -1,0 +1,121 @@
+//! The databases at a moment of the archive.
+//!
+//! A replay has no other replica from which it could fetch a damaged database. It can meet one in two ways. The snapshot may have left it
+//! out, because its file was damaged on the leader. Or it was forked while the snapshot was written, and the snapshot has a later state of
+//! its source. So each database is checked before anybody gets it. The snapshot before usually helps.
+
+mod export;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+use std::time::SystemTime;
+
+use apps_group::{ReplayError, Replayed, Restorable};
+use little_raft_archive::time::Utc;
+use little_raft_archive::{Archive, Moment};
+use tempfile::NamedTempFile;
+
+pub use self::export::ExportOptions;
+use crate::failure::Failure;
+use crate::files::directory::create_unfinished;
+use crate::files::pages::PagesError;
+use crate::files::turns::lock;
+use crate::files::view::View;
+use crate::state::catalog::Record;
+use crate::state::machine::Machine;
+
+/// One database at a moment.
+pub struct PastDatabase {
+    /// Its content, as a plain SQLite file.
+    pub file: NamedTempFile,
+    /// Its size and its settings.
+    pub record: Record,
+    /// The moment, in words.
+    pub moment: String,
+}
+
+impl PastDatabase {
+    /// Replays all databases in a temporary directory within `dir`, and keeps a copy of one in `dir`.
+    ///
+    /// # Errors
+    /// If the archive doesn't have this database undamaged at this moment, and those of the store and the disk.
+    pub fn fetch(
+        archive: &Archive,
+        name: &str,
+        moment: Moment<Machine>,
+        dir: &Path,
+    ) -> Result<Self, Failure> {
+        let check_one = |machine: &Machine| match find(machine, name) {
+            Some(record) => check(machine, name, &record),
+            None => Ok(()),
+        };
+        let replayed = Replayed::new(archive, moment, dir, check_one)?;
+        let machine = replayed.past.machine();
+        let record = find(machine, name).ok_or_else(|| missing(name, replayed.past.time))?;
+        let file = create_unfinished(dir)?;
+        copy(&view(machine, name, &record)?, &file)?;
+        Ok(Self {
+            file,
+            record,
+            moment: replayed.to_string(),
+        })
+    }
+}
+
+impl Restorable for Machine {
+    const GROUP: &str = "sql";
+
+    fn create(dir: &Path) -> io::Result<Self> {
+        Self::open(dir).map_err(io::Error::other)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let all = lock(&self.shared.catalog).databases.clone();
+        let damage = all
+            .iter()
+            .filter_map(|(name, it)| check(self, name, it).err());
+        let damage = Vec::from_iter(damage).join(", and ");
+        damage.is_empty().then_some(()).ok_or(damage)
+    }
+}
+
+impl From<ReplayError> for Failure {
+    fn from(error: ReplayError) -> Self {
+        match error.is_no_moment() {
+            true => Self::new("MOMENT_NOT_FOUND", error.to_string()),
+            false => Self::new("ARCHIVE_FAILED", error.to_string()),
+        }
+    }
+}
+
+fn find(machine: &Machine, name: &str) -> Option<Record> {
+    lock(&machine.shared.catalog).databases.get(name).copied()
+}
+
+fn check(machine: &Machine, name: &str, record: &Record) -> Result<(), String> {
+    let damaged = |error| format!("the database `{name}` is damaged ({error})");
+    view(machine, name, record).map(drop).map_err(damaged)
+}
+
+/// Opens a database whose pages are exactly those that the catalog names.
+fn view(machine: &Machine, name: &str, record: &Record) -> Result<View, PagesError> {
+    let database = machine.shared.databases.get_or_add(record.id, name);
+    let view = View::open(database.open_verified()?)?;
+    match view.stamp == record.stamp {
+        true => Ok(view),
+        false => Err(PagesError::damaged("its file has later changes")),
+    }
+}
+
+fn copy(view: &View, file: &NamedTempFile) -> io::Result<()> {
+    let mut out = BufWriter::new(file.as_file());
+    view.write_plain(&mut out)?;
+    out.flush()
+}
+
+fn missing(name: &str, time: SystemTime) -> Failure {
+    let text = format!("there was no database `{name}` at {}", Utc(time));
+    Failure::new("NAMESPACE_NOT_FOUND", text)
+}

@@ -1,0 +1,169 @@
+//! A snapshot in the archive from which a database can't be replayed.
+
+use std::io::{self, Read};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+use apps_group::{RestoreOptions, patiently};
+use little_raft::{Entry, StateMachine};
+use little_raft_archive::{Archive, Archiver, Moment, Settings};
+use tempfile::TempDir;
+
+use super::PastDatabase;
+use crate::failure::Failure;
+use crate::files::pages::PagesError;
+use crate::files::turns::lock;
+use crate::state::catalog::{DEFAULT, NewSettings};
+use crate::state::command::{Action, Command};
+use crate::state::machine::Machine;
+use crate::state::snapshot::{Inventory, Snapshot};
+use crate::state::tests::Replica;
+use crate::statements::session_tests::{options_in, parse};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A machine whose snapshots wait between their catalog and their files. Each sends a sender, and goes on when that is dropped.
+struct Held(Arc<Mutex<Replica>>, mpsc::Sender<mpsc::Sender<()>>);
+
+impl StateMachine for Held {
+    type Response = bool;
+    type Snapshot = Snapshot;
+
+    fn apply(&mut self, entry: Entry<'_>) -> bool {
+        let mut files = lock(&self.0);
+        files.index = entry.position.index - 1;
+        files.apply_bytes(entry.command.to_vec())
+    }
+
+    fn snapshot(&self) -> io::Result<Snapshot> {
+        let (mut snapshot, waiting) = (lock(&self.0).machine.snapshot()?, self.1.clone());
+        snapshot.inventory = Box::new(move || {
+            let (hold, held) = mpsc::channel();
+            drop(waiting.send(hold));
+            held.recv().expect_err("nothing is sent");
+            Inventory::new()
+        });
+        Ok(snapshot)
+    }
+
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+/// A group of one replica. One of its snapshots is always held.
+struct Group {
+    hold: Option<mpsc::Sender<()>>,
+    waiting: mpsc::Receiver<mpsc::Sender<()>>,
+    archiver: Option<Archiver<Held>>,
+    archive: Archive,
+    replica: little_raft::Replica<Held>,
+    files: Arc<Mutex<Replica>>,
+    dir: TempDir,
+}
+
+impl Group {
+    /// The default database has the row `old`. The first snapshot is held.
+    fn new() -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
+        let started =
+            options_in(&dir.path().join("data")).start("sql", Held(files.clone(), sender));
+        let archive = Archive::open(&format!("{}/archive", dir.path().display()));
+        let mut group = Self {
+            hold: None,
+            waiting,
+            archiver: None,
+            archive: archive.expect("it is a directory"),
+            replica: started.expect("it starts").0,
+            files,
+            dir,
+        };
+        group.write("CREATE TABLE t AS SELECT 'old' AS x");
+        let settings = Settings {
+            max_lag: Duration::from_millis(20),
+            snapshot_interval: Duration::ZERO,
+            ..Settings::default()
+        };
+        group.archiver = group.archive.write(&group.replica, settings).ok();
+        group.finish_snapshot();
+        group
+    }
+
+    /// The next snapshot begins only when this one is in the archive.
+    fn finish_snapshot(&mut self) {
+        self.hold = None;
+        self.hold = Some(self.waiting.recv_timeout(PATIENCE).expect("it begins"));
+    }
+
+    fn apply(&self, action: Action) {
+        let command = Command::from(action).to_bytes();
+        let proposed = self.replica.propose_with(command, patiently());
+        assert!(proposed.wait().expect("it is committed").response);
+    }
+
+    fn write(&self, sql: &str) {
+        let action = lock(&self.files).write_to(DEFAULT, sql);
+        self.apply(action);
+    }
+
+    /// The held snapshot gets a later state of the source than the fork has.
+    fn fork_and_write(&mut self) {
+        let settings = NewSettings::default();
+        self.apply(Action::Fork(DEFAULT.into(), "copy".into(), settings));
+        self.write("UPDATE t SET x = 'new'");
+        self.finish_snapshot();
+    }
+
+    fn row(&self, name: &str) -> Result<String, Failure> {
+        let past = PastDatabase::fetch(&self.archive, name, Moment::Newest, self.dir.path())?;
+        let file = rusqlite::Connection::open(past.file.path())?;
+        Ok(file.query_row("SELECT x FROM t", [], |row| row.get(0))?)
+    }
+
+    fn restore_all(&self, flags: &[&str]) -> Result<(), String> {
+        let dir = self.dir.path().display();
+        let (url, data_dir) = (format!("{dir}/archive"), format!("--data-dir={dir}/new"));
+        let options: RestoreOptions = parse(&[&[url.as_str(), &data_dir], flags].concat());
+        options.run::<Machine>().map_err(|error| error.to_string())
+    }
+}
+
+#[test]
+fn a_fork_during_a_snapshot_is_replayed_from_the_snapshot_before() {
+    let mut group = Group::new();
+    group.finish_snapshot();
+    group.fork_and_write();
+    assert_eq!(group.row("copy").as_deref(), Ok("old"));
+    assert_eq!(group.row(DEFAULT).as_deref(), Ok("new"));
+    assert_eq!(group.restore_all(&[]), Ok(()));
+}
+
+#[test]
+fn a_database_that_a_snapshot_has_left_out_is_replayed_from_the_snapshot_before() {
+    let mut group = Group::new();
+    group.finish_snapshot();
+    group.write("UPDATE t SET x = 'new'");
+    let stored = lock(&group.files).database(DEFAULT).stored();
+    drop(stored.watch::<()>(Err(PagesError::damaged("it has rotted"))));
+    group.finish_snapshot();
+    assert_eq!(group.row(DEFAULT).as_deref(), Ok("new"));
+}
+
+#[test]
+fn a_damaged_database_is_refused_until_the_next_snapshot() {
+    let mut group = Group::new();
+    group.fork_and_write();
+    let refusals = [
+        group.row("copy").expect_err("it is damaged").message,
+        group.restore_all(&[]).expect_err("it is damaged"),
+    ];
+    for text in refusals {
+        assert!(text.contains("`copy` is damaged"), "{text}");
+        assert!(text.contains("after the next snapshot"), "{text}");
+    }
+    assert_eq!(group.row(DEFAULT).as_deref(), Ok("new"));
+    assert_eq!(group.restore_all(&["--allow-damage"]), Ok(()));
+    group.finish_snapshot();
+    assert_eq!(group.row("copy").as_deref(), Ok("old"));
+}

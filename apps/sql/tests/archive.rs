@@ -1,0 +1,183 @@
+//! All databases, or only one, go back to a moment of the archive.
+
+#[path = "../../group/tests/common/archived.rs"]
+mod archived;
+
+use std::fs;
+use std::thread;
+
+use archived::program::Program;
+use archived::{Archived, eventually, now};
+use serde_json::{Value, json};
+
+const SQL: &str = env!("CARGO_BIN_EXE_sql");
+
+/// Runs a statement, and returns the first value of its result.
+fn run(sql: &Program, name: &str, statement: &str) -> Value {
+    let body =
+        json!({"requests": [{"type": "execute", "stmt": {"sql": statement}}, {"type": "close"}]});
+    let (_, text) = sql.call(&format!("POST /dev/{name}/v2/pipeline"), &body.to_string());
+    let answer: Value = serde_json::from_str(&text).expect(&text);
+    assert_eq!(answer["results"][0]["type"], "ok", "{text}");
+    answer["results"][0]["response"]["result"]["rows"][0][0]["value"].clone()
+}
+
+fn rows(sql: &Program, name: &str) -> Value {
+    run(sql, name, "SELECT group_concat(x) FROM t")
+}
+
+fn manage(sql: &Program, method: &str, path: &str, body: &str) -> String {
+    let (status, text) = sql.call(&format!("{method} /v1/namespaces{path}"), body);
+    assert_eq!(status, 200, "{text}");
+    text
+}
+
+/// Creates a database whose table has the row `old`.
+fn create(sql: &Program, name: &str) {
+    let limit = r#"{"statement_timeout_ms": 54321}"#;
+    manage(sql, "POST", &format!("/{name}/create"), limit);
+    run(sql, name, "CREATE TABLE t AS SELECT 'old' AS x");
+}
+
+fn at(moment: &str) -> String {
+    json!({ "timestamp": moment }).to_string()
+}
+
+fn refusal(sql: &Program, path: &str, moment: &str) -> String {
+    let (status, text) = sql.call(&format!("POST /v1/namespaces{path}"), &at(moment));
+    assert_ne!(status, 200);
+    text
+}
+
+#[test]
+fn three_replicas_go_on_from_the_moment_before_a_mistake() {
+    let group = Archived::new(SQL, 3);
+    let sql = group.start(&[]);
+    create(&sql[0], "ada");
+    let before = group.moment();
+    run(&sql[1], "ada", "UPDATE t SET x = 'wrong'");
+    let after = group.moment();
+    drop(sql);
+
+    group.restore(&before);
+    let sql = group.start(&[]);
+    run(&sql[2], "ada", "INSERT INTO t VALUES ('new')");
+    create(&sql[0], "bob");
+    assert_eq!(rows(&sql[1], "ada"), "old,new");
+    let later = group.moment();
+    // The group has the moments of its origin, and its own. Each replica passes the calls to the leader.
+    for (index, replica) in sql.iter().enumerate() {
+        manage(replica, "POST", &format!("/ada/fork/{index}"), &at(&after));
+        assert_eq!(rows(replica, &index.to_string()), "wrong");
+        run(replica, "ada", "DELETE FROM t");
+        manage(replica, "POST", "/ada/restore", &at(&later));
+        assert_eq!(rows(replica, "ada"), "old,new");
+    }
+}
+
+#[test]
+fn one_database_goes_back_while_another_takes_writes() {
+    let group = Archived::new(SQL, 1);
+    let sql = &group.start(&[])[0];
+    create(sql, "ada");
+    create(sql, "bob");
+    let before = group.moment();
+    run(sql, "ada", "DROP TABLE t");
+    let mut count = 1;
+    thread::scope(|scope| {
+        let restoring = scope.spawn(|| {
+            manage(sql, "POST", "/ada/fork/earlier", &at(&before));
+            manage(sql, "POST", "/ada/restore", &at(&before));
+        });
+        while !restoring.is_finished() {
+            run(sql, "bob", "INSERT INTO t VALUES ('new')");
+            count += 1;
+        }
+    });
+    assert_eq!(run(sql, "bob", "SELECT count(*) FROM t"), count.to_string());
+    assert_eq!([rows(sql, "earlier"), rows(sql, "ada")], ["old", "old"]);
+    assert_eq!(scratch_files(&group), 0);
+}
+
+fn scratch_files(group: &Archived) -> usize {
+    let files = fs::read_dir(group.path("1")).expect("it is there");
+    let is_scratch = |name: &str| name.starts_with("replay-");
+    let names = files.flatten().map(|it| it.file_name());
+    names.filter(|it| is_scratch(&it.to_string_lossy())).count()
+}
+
+#[test]
+fn a_deleted_database_comes_back_with_its_limits_and_as_a_file() {
+    let group = Archived::new(SQL, 1);
+    // A crash has left this.
+    fs::create_dir_all(group.path("1/replay-0/databases")).expect("it is made");
+    let sql = &group.start(&[])[0];
+    assert_eq!(scratch_files(&group), 0);
+    create(sql, "ada");
+    let before = group.moment();
+    manage(sql, "DELETE", "/ada", "");
+    manage(sql, "POST", "/ada/restore", &at(&before));
+    assert_eq!(rows(sql, "ada"), "old");
+    assert!(manage(sql, "GET", "/ada/config", "").contains("54321"));
+
+    let export = ["export", "archive", "ada", "ada.sqlite", "--at", &before];
+    group.run(&export).expect("it is written");
+    let file = rusqlite::Connection::open(group.path("ada.sqlite")).expect("it opens");
+    let row = file.query_row("SELECT x FROM t", [], |row| row.get(0));
+    assert_eq!(row, Ok("old".to_owned()));
+    assert!(group.run(&export).is_err_and(|it| it.contains("exists")));
+}
+
+#[test]
+fn a_refused_restore_says_why_and_leaves_no_database() {
+    let group = Archived::new(SQL, 1);
+    let sql = &group.start(&[])[0];
+    create(sql, "ada");
+    let moment = &group.moment();
+    for (path, moment, reason) in [
+        ("/ada/fork/new", "2001-01-01T00:00:00", "MOMENT_NOT_FOUND"),
+        ("/ada/fork/new", "yesterday", "write it like"),
+        ("/ada/fork/default", moment, "NAMESPACE_EXISTS"),
+        ("/new/restore", moment, "there was no database `new`"),
+        ("/new/create", moment, "take a timestamp"),
+    ] {
+        let text = refusal(sql, path, moment);
+        assert!(text.contains(reason), "{text}");
+    }
+    let small = json!({"timestamp": moment, "max_db_size": "4 kB"}).to_string();
+    let (_, text) = sql.call("POST /v1/namespaces/ada/fork/new", &small);
+    assert!(text.contains("SQLITE_FULL"), "{text}");
+    assert_eq!(sql.call("GET /v1/namespaces/new/config", "").0, 404);
+
+    let plain = Program::start(SQL, &[]);
+    assert!(refusal(&plain, "/default/restore", &now()).contains("--archive-url"));
+}
+
+#[test]
+fn only_the_operator_may_restore() {
+    let group = Archived::new(SQL, 1);
+    fs::write(group.path("token"), "the-token-of-the-operator").expect("it is written");
+    let sql = &group.serve(&["--token-file=token"])[0];
+    for path in ["/default/restore", "/default/fork/new"] {
+        assert!(refusal(sql, path, &now()).contains("AUTH_REJECTED"));
+    }
+}
+
+#[test]
+fn a_store_that_fails_costs_no_write_and_is_reported() {
+    let group = Archived::new(SQL, 1);
+    fs::write(group.path("archive"), "no directory").expect("it is written");
+    let sql = &group.serve(&[])[0];
+    create(sql, "ada");
+    let wait_for = |part: &str, read: &dyn Fn() -> String| {
+        eventually(|| Some(read()).filter(|it| it.contains(part)).ok_or_else(read))
+    };
+    wait_for("nothing was archived since", &|| sql.log());
+    wait_for(r#""behind_since":"2"#, &|| manage(sql, "GET", "", ""));
+    let metric = "\nsql_archive_behind_since_timestamp_seconds ";
+    let metrics = wait_for(metric, &|| sql.call("GET /metrics", "").1);
+    assert!(!metrics.contains(&format!("{metric}0")));
+
+    fs::remove_file(group.path("archive")).expect("it is there");
+    wait_for(r#""behind_since":null"#, &|| manage(sql, "GET", "", ""));
+}
