@@ -146,8 +146,15 @@ impl Bucket {
 
     /// Returns the objects in a folder, and in the folders below it.
     pub fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>> {
-        let path = Path::from(folder);
-        self.call(|store| async move { store.list(Some(&path)).try_collect().await })
+        Ok(self.list_all(&[folder.into()])?.remove(0))
+    }
+
+    /// Does the same for several folders at once.
+    pub fn list_all(&self, folders: &[String]) -> Result<Vec<Vec<ObjectMeta>>> {
+        let paths: Vec<Path> = folders.iter().map(|it| it.as_str().into()).collect();
+        self.call(|store| async move {
+            future::try_join_all(paths.iter().map(|it| store.list(Some(it)).try_collect())).await
+        })
     }
 
     /// Returns the folders in a folder, with their whole names, in order.
@@ -158,6 +165,10 @@ impl Bucket {
         let mut folders: Vec<String> = found.common_prefixes.into_iter().map(Into::into).collect();
         folders.sort();
         Ok(folders)
+    }
+
+    pub fn delete_folder(&self, folder: &str) -> Result<()> {
+        self.delete(self.list(folder)?.into_iter().map(|it| it.location.into()))
     }
 
     pub fn delete(&self, names: impl IntoIterator<Item = String>) -> Result<()> {

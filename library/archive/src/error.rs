@@ -40,6 +40,11 @@ pub enum ArchiveError {
         /// The store's own words.
         reason: String,
     },
+    /// The store overwrites an object although it was told not to. Two writers could then mix.
+    #[error(
+        "the store of {0} has no conditional writes (If-None-Match); upgrade it, or choose another"
+    )]
+    Unconditional(String),
     /// The archive has another key, or none.
     #[error("{0}")]
     OtherKey(&'static str),
@@ -101,10 +106,11 @@ pub enum ArchiveError {
     OtherMembers(HistoryId),
     /// Another member of this group was restored already.
     #[error(
-        "another of these members was restored already, and has opened history {0}: restore this one with `--history {0}` in place of \
-         the moment; to choose another moment, begin again with that member"
+        "another of these members was restored to '{time}' already, and has opened history {0}: restore this one with `--history {0}` \
+         in place of the moment; to choose another moment, begin again with that member, or give all another cluster token",
+        time = Utc(*.1)
     )]
-    Opened(HistoryId),
+    Opened(HistoryId, SystemTime),
     /// The state machine fails in a replay.
     #[error("the archived entries can't be applied: {0}")]
     Replay(io::Error),

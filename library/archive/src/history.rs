@@ -10,7 +10,7 @@ use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
 use crate::names::{HISTORIES, HistoryId, SnapshotName};
 use crate::seal::random;
-use crate::time::nanos;
+use crate::time::{moment, nanos};
 
 /// The object with which a history is opened. It never changes, and is never removed.
 #[derive(Clone, Debug)]
@@ -88,7 +88,14 @@ impl Bucket {
     /// Returns all histories, oldest first.
     pub fn histories(&self) -> Result<Vec<History>> {
         let numbers = self.names(HISTORIES, |name| name.parse().ok())?;
-        numbers.into_iter().map(|it| self.read(&path(it))).collect()
+        let read = |number| match self.read(&path(number)) {
+            Err(ArchiveError::Damaged { object, what }) => {
+                let advice = "nobody can tell which history it names; remove it to go on without that history";
+                Err(ArchiveError::damaged(&object, format!("{what}; {advice}")))
+            }
+            read => read,
+        };
+        numbers.into_iter().map(read).collect()
     }
 
     /// Opens a history whose revisions begin `headroom` above `revision`, and above those of all other histories.
@@ -101,11 +108,11 @@ impl Bucket {
         // Of two who do this at once, only one creates the next number. The other one then sees that history's revision.
         loop {
             let (histories, mut highest) = (self.histories()?, revision);
+            if let Some(origin) = &origin {
+                self.check_first(origin, &histories)?;
+            }
             for other in &histories {
                 let end = self.end(other.id)?;
-                if end.is_none() && origin.as_ref().is_some_and(|it| it.is_late_for(other)) {
-                    return Err(ArchiveError::Opened(other.id));
-                }
                 highest = end
                     .map_or(0, |it| it.revision)
                     .max(other.revision)
@@ -121,13 +128,19 @@ impl Bucket {
             }
         }
     }
-}
 
-impl Origin {
-    /// Whether another member of the same group has opened this history. Two histories would make two clusters that refuse each other.
-    fn is_late_for(&self, history: &History) -> bool {
-        let other = history.origin.as_ref();
-        other.is_some_and(|it| it.members == self.members && it.first != self.first)
+    /// Fails if another member of the same group has opened the newest history for it, and that group hasn't run yet. Two histories would
+    /// make two clusters that refuse each other.
+    fn check_first(&self, origin: &Origin, histories: &[History]) -> Result<()> {
+        let mut restored = histories
+            .iter()
+            .filter_map(|it| Some((it.id, it.origin.as_ref()?)));
+        match restored.rfind(|(_, other)| other.members == origin.members) {
+            Some((id, other)) if other.first != origin.first && self.end(id)?.is_none() => {
+                Err(ArchiveError::Opened(id, moment(other.time)))
+            }
+            _ => Ok(()),
+        }
     }
 }
 

@@ -52,9 +52,15 @@ impl Parts {
             parts: self,
             part: Vec::new(),
         };
-        snapshot.write_to(&mut upload)?;
-        upload.store()?;
-        Ok(upload.parts.next)
+        let stored = snapshot.write_to(&mut upload).and_then(|()| upload.store());
+        let Self {
+            bucket,
+            folder,
+            next,
+        } = upload.parts;
+        // If the parts can't be removed now, they go with the other old objects.
+        stored.inspect_err(|_| drop(bucket.delete_folder(&folder)))?;
+        Ok(next)
     }
 
     /// Reads a snapshot of `count` parts.

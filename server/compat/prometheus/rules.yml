@@ -133,3 +133,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} has {{ $value | humanize }} days left: renew it"
+      - alert: LittleRaftArchiveIsBehind
+        expr: max by (job) (little_raft_archive_behind_since_timestamp_seconds) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nothing was archived since {{ $value | humanizeTimestamp }}: the leader's log says why"

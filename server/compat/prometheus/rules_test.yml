@@ -93,3 +93,20 @@ tests:
           - exp_labels: {severity: warning, job: little-raft, instance: a, file: a.pem}
             exp_annotations:
               summary: "A certificate in a.pem on a has 29 days left: renew it"
+
+  - name: the archive is behind from the fifth minute on
+    interval: 1m
+    input_series:
+      - series: little_raft_archive_behind_since_timestamp_seconds{job="little-raft", instance="a"}
+        values: 0x4 240x5
+      - series: little_raft_archive_behind_since_timestamp_seconds{job="little-raft", instance="b"}
+        values: 0x10
+    alert_rule_test:
+      - alertname: LittleRaftArchiveIsBehind
+        eval_time: 4m
+      - alertname: LittleRaftArchiveIsBehind
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: little-raft}
+            exp_annotations:
+              summary: "Nothing was archived since 1970-01-01 00:04:00 +0000 UTC: the leader's log says why"

@@ -172,8 +172,9 @@ fn consequences(survivor: &Survivor, args: &RecoverArgs) -> String {
             last.index
         ),
     };
+    let flags = further_flags(args);
     format!(
-        "little-raft recover --data-dir {dir} --accept-data-loss makes it the only member of a new cluster:\n\
+        "little-raft recover --data-dir {dir}{flags} --accept-data-loss makes it the only member of a new cluster:\n\
          - what the others have beyond {} is lost, also if it was acknowledged\n\
          {unsure}\
          - revisions rise by {}, above all that the others may have shown; those of before count as compacted\n\
@@ -183,6 +184,20 @@ fn consequences(survivor: &Survivor, args: &RecoverArgs) -> String {
         place(last),
         args.bump.bump_revision,
     )
+}
+
+/// Returns the flags that were given besides, so that the printed command can be copied.
+fn further_flags(args: &RecoverArgs) -> String {
+    let bump = Some(args.bump.bump_revision).filter(|it| *it != bump::BUMP);
+    let key_file = args.key.archive_key_file.as_ref();
+    let flags = [
+        bump.map(|it| format!(" --bump-revision {it}")),
+        args.archive_url
+            .as_ref()
+            .map(|it| format!(" --archive-url {it}")),
+        key_file.map(|it| format!(" --archive-key-file {}", it.display())),
+    ];
+    flags.into_iter().flatten().collect()
 }
 
 fn done(recovered: &Recovered, dir: &Path) -> String {

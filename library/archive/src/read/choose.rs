@@ -1,6 +1,6 @@
 //! Finds the history that has a moment, and the snapshot from which it is nearest.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::Moment;
 use crate::Archive;
@@ -53,7 +53,11 @@ impl Archive {
         let newest = newest.ok_or_else(|| ArchiveError::Empty(self.bucket.url.to_string()))?;
         let (hint, newest) = (
             hint(&candidates, newest, wanted),
-            (newest.snapshots[0].time, newest.end.until),
+            // A history whose clock was ahead must not pass for the newest.
+            (
+                newest.snapshots[0].time,
+                newest.end.until.min(nanos(SystemTime::now())),
+            ),
         );
         let mut choices = candidates.into_iter().filter_map(|from| {
             let snapshot = from.snapshot_for(wanted, newest)?;
@@ -108,7 +112,8 @@ impl Candidate {
                 snapshots.rfind(|it| it.revision <= wanted)
             }
             Moment::Newest
-                if until >= newest.0.min(newest.1) && newest.1 - until <= length(ALIVE) =>
+                if until >= newest.0.min(newest.1)
+                    && newest.1.saturating_sub(until) <= length(ALIVE) =>
             {
                 snapshots.next_back()
             }

@@ -10,6 +10,9 @@ use crate::history::History;
 use crate::names::{HistoryId, SegmentName, SnapshotName};
 use crate::time::{Utc, moment};
 
+/// The hours that are listed at once. A busy one has 7,200 objects.
+const LISTED_MAX: usize = 16;
+
 /// All histories of an archive, oldest first. As text, it is a list for people.
 #[derive(Clone, Debug)]
 pub struct Contents(pub Vec<Overview>);
@@ -85,8 +88,12 @@ impl Archive {
     /// Returns the runs of segments whose numbers follow each other, and the bytes of all segments.
     fn runs(&self, history: HistoryId) -> Result<(Vec<RangeInclusive<SegmentName>>, u64)> {
         let (mut runs, mut bytes) = (Vec::<RangeInclusive<SegmentName>>::new(), 0);
-        for hour in self.bucket.hours(history, SegmentName::BEGIN)? {
-            let objects = self.bucket.list(&hour)?;
+        for hours in self
+            .bucket
+            .hours(history, SegmentName::BEGIN)?
+            .chunks(LISTED_MAX)
+        {
+            let objects = self.bucket.list_all(hours)?.concat();
             bytes += objects.iter().map(|it| it.size).sum::<u64>();
             for name in crate::catalog::parsed(&objects, SegmentName::parse) {
                 let before = runs.pop_if(|run| run.end().number + 1 == name.number);

@@ -52,6 +52,12 @@ impl Archive {
         let (mut replay, first) = self.load(machine, from.id, snapshot.path(from.id))?;
         let segments = Segments::from(&self.bucket, from.id, first)?;
         let until = follow(&mut replay, segments, &goal, &from)?;
+        if let Goal::Revision(wanted, read) = goal
+            && read(replay.machine()) != wanted
+        {
+            let why = "one entry has raised the revision past it";
+            return Err(ArchiveError::NoSuchMoment(why.into()));
+        }
         let time = match goal {
             Goal::Time(time) => time,
             Goal::Segment(_) => until,

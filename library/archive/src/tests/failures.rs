@@ -62,6 +62,38 @@ fn lost_answers_of_the_store_double_no_entry() {
 }
 
 #[test]
+fn a_long_upload_outlasts_the_failures_of_segments() {
+    let (store, archive) = archive();
+    let member = Member::alone(&archive);
+    member.archive(&"ten parts ".repeat(1_000));
+    let first = member.archiver.status().last_snapshot;
+    drop(member.archiver);
+    store.fail(Fault::Unsteady);
+    let often = Settings {
+        snapshot_interval: Duration::ZERO,
+        ..QUICK
+    };
+    let member = Member::of(member.replica, &archive, often);
+    until("the next snapshot", || {
+        member.write("");
+        std::thread::sleep(QUICK.max_lag);
+        member.archiver.status().last_snapshot > first
+    });
+}
+
+#[test]
+fn a_store_without_conditional_writes_is_refused() {
+    let (store, archive) = archive();
+    store.fail(Fault::Unconditional);
+    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, QUICK);
+    let error = || member.archiver.status().error.unwrap_or_default();
+    until("the error", || {
+        error().contains("has no conditional writes")
+    });
+    assert!(segments(&archive).is_empty());
+}
+
+#[test]
 fn a_store_that_hangs_holds_no_stop_up() {
     let (store, archive) = archive();
     let member = Member::alone(&archive);

@@ -73,9 +73,11 @@ fn the_other_members_are_restored_by_the_history_of_the_first() {
         let past = archive.replay(List::default(), moment)?;
         past.restore(dir.path().join(id.to_string()), member, &List::default())
     };
+    restore(1, "", Moment::Newest).expect("the wrong moment is restored first");
+    std::fs::remove_dir_all(dir.path().join("1")).expect("it was made");
     let history = restore(1, "", Moment::At(good)).expect("it is made");
     assert!(
-        matches!(restore(2, "", Moment::At(good)), Err(ArchiveError::Opened(id)) if id == history)
+        matches!(restore(2, "", Moment::At(good)), Err(ArchiveError::Opened(id, _)) if id == history)
     );
     assert!(matches!(
         restore(2, "other", Moment::BeginOf(history)),

@@ -80,7 +80,13 @@ fn a_moment_that_the_archive_lacks_is_refused() {
     let (now, hour) = (member.archive("one"), Duration::from_secs(3_600));
     assert!(refusal(Moment::At(now - hour)).contains("is before its first one"));
     assert!(refusal(Moment::At(now + hour)).contains("is after its newest one"));
-    assert!(refusal(Moment::Revision(2, List::revision)).contains("no history has this revision"));
+    let two = member
+        .replica
+        .propose_together(["two", "three"], Default::default());
+    two.wait().expect("they are applied");
+    member.flush();
+    assert!(refusal(Moment::Revision(2, List::revision)).contains("past it"));
+    assert!(refusal(Moment::Revision(4, List::revision)).contains("no history has this revision"));
 }
 
 #[test]

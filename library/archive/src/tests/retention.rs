@@ -87,3 +87,28 @@ fn a_dead_history_goes_only_when_its_successor_is_as_old_as_its_retention() {
         101
     );
 }
+
+#[test]
+fn a_shorter_retention_makes_room_in_a_full_store() {
+    let (store, archive) = archive();
+    let Member { replica, archiver } = start(
+        &archive,
+        Settings {
+            retention: QUICK.retention,
+            ..SHORT
+        },
+    );
+    let snapshots = || archive.contents().expect("it is listed").0[0].snapshots;
+    until("some snapshots", || snapshots() > 3);
+    drop(archiver);
+    store.fail(super::store::Fault::Full);
+    let _member = Member::of(
+        replica,
+        &archive,
+        Settings {
+            retention: Duration::ZERO,
+            ..QUICK
+        },
+    );
+    until("the old ones to go", || snapshots() <= 2);
+}

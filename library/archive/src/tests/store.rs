@@ -1,6 +1,7 @@
 //! A store in memory that fails when it is told to.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -22,12 +23,16 @@ pub enum Fault {
     NoBucket,
     /// Writes take effect, and their answers are lost.
     LostAnswers,
+    Unconditional,
+    /// Each part of a snapshot takes long, and every third other write is refused.
+    Unsteady,
 }
 
 #[derive(Debug, Default)]
 pub struct FaultyStore {
     objects: InMemory,
     fault: Mutex<Fault>,
+    writes: AtomicU64,
 }
 
 impl FaultyStore {
@@ -79,9 +84,24 @@ impl ObjectStore for FaultyStore {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         self.check()?;
+        if self.fault() == Fault::Unsteady {
+            if path.as_ref().contains("/parts/") {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            } else if self
+                .writes
+                .fetch_add(1, Ordering::Relaxed)
+                .is_multiple_of(3)
+            {
+                return Err(generic(io::ErrorKind::TimedOut));
+            }
+        }
         if self.fault() == Fault::Full {
             return Err(generic(io::ErrorKind::StorageFull));
         }
+        let options = match self.fault() {
+            Fault::Unconditional => PutOptions::default(),
+            _ => options,
+        };
         let written = self.objects.put_opts(path, payload, options).await;
         match self.fault() {
             Fault::LostAnswers => Err(generic(io::ErrorKind::TimedOut)),

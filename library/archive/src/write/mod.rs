@@ -1,6 +1,8 @@
 //! The leader writes the archive, on a thread of its own. No write of the group ever waits for it.
 
 mod prune;
+mod segments;
+mod snapshots;
 mod status;
 mod takeover;
 mod task;
@@ -124,8 +126,9 @@ impl<M: StateMachine> Archiver<M> {
     /// Waits until all that was acknowledged so far can be restored. Returns `false` after `timeout`, or if this replica doesn't lead.
     pub fn flush(&self, timeout: Duration) -> bool {
         let (now, begun) = (self.replica.time(), Instant::now());
+        let applied = self.replica.status().applied;
         self.progress.want(now);
-        while !self.progress.has(now) {
+        while !self.progress.has(now, applied) {
             if begun.elapsed() >= timeout || !leads(&self.replica) {
                 return false;
             }
@@ -146,14 +149,16 @@ impl<M: StateMachine> Archiver<M> {
 
 impl<M: StateMachine> Job<M> {
     fn run(&self) {
+        let mut writer = None;
         while !self.bucket.cancel.is_cancelled() {
             if !leads(&self.replica) {
+                writer = None;
                 self.progress.follows();
                 thread::park_timeout(LOOK);
                 continue;
             }
             self.progress.leads(self.replica.time());
-            if let Err(error) = self.write() {
+            if let Err(error) = self.write(&mut writer) {
                 self.progress.failed(&error);
                 thread::park_timeout(self.interval());
             }
@@ -161,8 +166,9 @@ impl<M: StateMachine> Job<M> {
     }
 
     /// Writes for as long as this replica leads. After an error, the next attempt begins with what the store has.
-    fn write(&self) -> Result<()> {
-        let mut writer = Writer::take_over(self)?;
+    fn write<'a>(&'a self, former: &mut Option<Writer<'a, M>>) -> Result<()> {
+        let writer = Writer::take_over(self, former)?;
+        let writer = former.insert(writer);
         while leads(&self.replica) && !self.bucket.cancel.is_cancelled() {
             let begun = Instant::now();
             if writer.step()? {
@@ -170,6 +176,10 @@ impl<M: StateMachine> Job<M> {
             }
         }
         Ok(())
+    }
+
+    fn lags(&self, count: u32) -> Duration {
+        self.settings.max_lag.saturating_mul(count)
     }
 
     /// Half of the lag is for waiting, and half for the store.

@@ -6,7 +6,7 @@ use crate::history::History;
 use crate::names::{HistoryId, SegmentName, SnapshotName};
 use crate::snapshot::Manifest;
 
-/// Prunes all histories, after `own` has got the snapshot `newest`. `retention` is in nanoseconds.
+/// Prunes all histories, with `newest` as the newest snapshot of `own`. `retention` is in nanoseconds.
 pub(super) fn prune(
     bucket: &Bucket,
     own: &History,
@@ -60,12 +60,7 @@ fn remove_before(
 ) -> Result<()> {
     let folders = bucket.folders(&history.parts())?;
     for folder in folders.iter().filter(|it| **it < history.parts_of(begun)) {
-        bucket.delete(
-            bucket
-                .list(folder)?
-                .into_iter()
-                .map(|it| it.location.into()),
-        )?;
+        bucket.delete_folder(folder)?;
     }
     let hours = bucket.hours(history, SegmentName::BEGIN)?;
     for hour in hours.iter().filter(|it| **it <= first.folder(history)) {

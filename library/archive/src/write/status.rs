@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::ArchiveError;
+use crate::segment::End;
 use crate::time::{Utc, moment};
 
 /// The archive is behind after so many times the greatest lag. One slow call is no reason for a warning.
@@ -38,8 +38,9 @@ struct Known {
     fresh_at: Option<Instant>,
     /// The group's time up to which nothing is missing.
     complete_until: u64,
-    /// The newest moment that can be restored, and the one that a user waits for. In an idle group, the first one lags.
-    restorable_until: u64,
+    /// The newest moment that can be restored, and its index. In an idle group, that moment lags.
+    restorable: (u64, u64),
+    /// The moment that a user waits for.
     wanted: u64,
     last_snapshot: Option<u64>,
     error: Option<String>,
@@ -77,10 +78,11 @@ impl Progress {
         }
     }
 
-    /// The chain reaches `until`, and can be restored from the snapshot of this time.
-    pub fn archived(&self, until: u64, snapshot: u64) {
+    /// The chain has this end, and can be restored from the snapshot of this time.
+    pub fn archived(&self, end: &End, snapshot: u64) {
         let mut known = self.known();
-        (known.restorable_until, known.complete_until) = (until, until);
+        known.restorable = (end.until, end.last.0.index);
+        known.complete_until = end.until;
         known.last_snapshot = Some(snapshot);
     }
 
@@ -91,7 +93,7 @@ impl Progress {
         known.error = None;
     }
 
-    pub fn failed(&self, error: &ArchiveError) {
+    pub fn failed(&self, error: &dyn std::error::Error) {
         tracing::debug!("the archiver tries again: {error}");
         self.known().error = Some(error.to_string());
     }
@@ -104,8 +106,10 @@ impl Progress {
         self.known().wanted
     }
 
-    pub fn has(&self, time: u64) -> bool {
-        self.known().restorable_until >= time
+    /// The time alone would not do: after a restart, the group's clock may be behind the archive.
+    pub fn has(&self, time: u64, index: u64) -> bool {
+        let (until, last) = self.known().restorable;
+        until >= time && last >= index
     }
 
     /// Warns while the archive is behind. The writer can't do that itself: a slow store holds it up.

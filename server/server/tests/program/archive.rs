@@ -63,8 +63,7 @@ impl Archive {
     /// Writes a value, and waits until the archive has it.
     fn put(&self, endpoints: &str, value: &str) {
         soon(endpoints, &["put", "key", value]);
-        let newest = self.look(&["list"]).unwrap_or_default();
-        until(&format!("{value} in {newest}"), || {
+        until(value, || {
             let list = self.look(&["list"]).unwrap_or_default();
             let history = list
                 .lines()
@@ -273,6 +272,9 @@ fn the_archive_has_no_key_that_signs_tokens() {
         &server.client_url,
         &["put", "key", "a value that can be found"],
     );
+    until("its key", || {
+        server.said().contains("the cluster has this member's name")
+    });
     let has_begun =
         || ended(&["archive", "get", "key", "--archive-url", &url]).is_ok_and(|it| !it.is_empty());
     until("the archive", has_begun);

@@ -110,6 +110,7 @@ fn sources() -> String {
         "server/server",
         "server/cli",
         "library/little-raft",
+        "library/archive",
         "library/wal",
         "library/net",
     ];
