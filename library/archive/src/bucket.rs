@@ -12,6 +12,8 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
 
 use crate::error::{ArchiveError, Result};
 use crate::seal::{Key, seal, unseal};
@@ -188,7 +190,8 @@ impl Bucket {
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
-        let call = call(self.store.clone());
+        // The store's client would log each of its retries, and bury our warning.
+        let call = call(self.store.clone()).with_subscriber(NoSubscriber::default());
         let answer = self.wait(async { tokio::time::timeout(TIMEOUT, call).await })?;
         let answer = answer.map_err(|_| self.failed("it doesn't answer"))?;
         answer.map_err(|error| self.failed(&explain(&error)))

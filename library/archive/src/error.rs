@@ -67,7 +67,9 @@ pub enum ArchiveError {
         source: io::Error,
     },
     /// The archive has no snapshot.
-    #[error("nothing is archived at {0}; is that the URL that the group has?")]
+    #[error(
+        "nothing is archived at {0}; is that the URL that all members have? Then the leader's log says what fails"
+    )]
     Empty(String),
     /// No history has the moment.
     #[error("the archive doesn't have this moment: {0}; `archive list` shows what it has")]

@@ -29,6 +29,7 @@ mod url;
 mod write;
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 pub use object_store;
 use object_store::ObjectStore;
@@ -52,6 +53,8 @@ pub struct Archive {
     cluster: Option<u64>,
     /// Only the snapshots before this one are used.
     before: Option<SnapshotName>,
+    /// The time from which the newest moment is replayed.
+    since: Option<SystemTime>,
 }
 
 impl Archive {
@@ -82,6 +85,7 @@ impl Archive {
             only: None,
             cluster: None,
             before: None,
+            since: None,
         }
     }
 
@@ -100,6 +104,13 @@ impl Archive {
     /// Looks for moments in the past of this cluster only. For a time before it was restored, that is the past of its origin.
     pub fn of_cluster(mut self, id: u64) -> Self {
         self.cluster = Some(id);
+        self
+    }
+
+    /// Replays the [newest](Moment::Newest) moment from a snapshot before this time, or from the first one since the last gap. So a machine can look
+    /// at all commands since then.
+    pub fn since(mut self, time: SystemTime) -> Self {
+        self.since = Some(time);
         self
     }
 

@@ -125,5 +125,9 @@ fn without_connection(command: clap::Command) -> clap::Command {
         "completion",
         "manual",
     ];
-    apart.into_iter().fold(command, hide)
+    let command = apart.into_iter().fold(command, hide);
+    let command = command.mut_subcommand("snapshot", |snapshot| hide(snapshot, "restore"));
+    command.mut_subcommand("archive", |archive| {
+        ["list", "deletions"].into_iter().fold(archive, hide)
+    })
 }

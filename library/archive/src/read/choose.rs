@@ -51,16 +51,15 @@ impl Archive {
         }
         let newest = candidates.iter().max_by_key(|it| it.end.until);
         let newest = newest.ok_or_else(|| ArchiveError::Empty(self.bucket.url.to_string()))?;
-        let (hint, newest) = (
-            hint(&candidates, newest, wanted),
-            // A history whose clock was ahead must not pass for the newest.
-            (
-                newest.snapshots[0].time,
-                newest.end.until.min(nanos(SystemTime::now())),
-            ),
-        );
+        let (hint, began) = (hint(&candidates, newest, wanted), newest.snapshots[0].time);
+        // A history whose clock was ahead must not pass for the newest.
+        let ended = newest.end.until.min(nanos(SystemTime::now()));
+        let alive_until = ended.saturating_sub(length(ALIVE)).max(began.min(ended));
         let mut choices = candidates.into_iter().filter_map(|from| {
-            let snapshot = from.snapshot_for(wanted, newest)?;
+            let snapshot = match wanted {
+                Moment::Newest if from.end.until >= alive_until => from.newest_snapshot(self.since),
+                _ => from.snapshot_for(wanted)?,
+            };
             Some(Choice {
                 from,
                 snapshot,
@@ -98,8 +97,8 @@ impl Archive {
 }
 
 impl Candidate {
-    /// Returns the last snapshot before a moment, if the history reaches that moment. The history that ends last has the times `newest`.
-    fn snapshot_for<M>(&self, wanted: &Moment<M>, newest: (u64, u64)) -> Option<SnapshotName> {
+    /// Returns the last snapshot before a moment, if the history reaches that moment.
+    fn snapshot_for<M>(&self, wanted: &Moment<M>) -> Option<SnapshotName> {
         let mut snapshots = self.snapshots.iter().copied();
         let End {
             until, revision, ..
@@ -111,14 +110,19 @@ impl Candidate {
             Moment::Revision(wanted, _) if wanted <= revision => {
                 snapshots.rfind(|it| it.revision <= wanted)
             }
-            Moment::Newest
-                if until >= newest.0.min(newest.1)
-                    && newest.1.saturating_sub(until) <= length(ALIVE) =>
-            {
-                snapshots.next_back()
-            }
             _ => None,
         }
+    }
+
+    /// Returns the newest snapshot. With `since`, it goes back to that time, but not across a gap.
+    fn newest_snapshot(&self, since: Option<SystemTime>) -> SnapshotName {
+        let mut newest = self.snapshots[self.snapshots.len() - 1];
+        for earlier in self.snapshots.iter().rev() {
+            if since.is_some_and(|it| nanos(it) < newest.time) && earlier.segment >= self.end.run {
+                newest = *earlier;
+            }
+        }
+        newest
     }
 }
 
@@ -147,7 +151,7 @@ fn hint<M>(all: &[Candidate], newest: &Candidate, wanted: &Moment<M>) -> String 
         Moment::At(time) if nanos(time) > newest.end.until => {
             let until = Utc(moment(newest.end.until));
             format!(
-                "'{}' is after its newest one, '{until}', which you get without --at",
+                "'{}' is after its newest one, '{until}', which you get without --at; a time without a zone is in UTC",
                 Utc(time)
             )
         }

@@ -191,7 +191,7 @@ impl fmt::Display for Overview {
             write!(
                 f,
                 "  from {} to {}",
-                Utc::after(*moments.start()),
+                Utc(Utc::after(*moments.start()).0.min(*moments.end())),
                 Utc(*moments.end())
             )?;
             match (revisions.start(), revisions.end()) {

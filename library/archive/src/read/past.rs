@@ -12,7 +12,7 @@ use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
 use crate::history::{Branch, History, Origin};
 use crate::names::{HistoryId, SnapshotName};
-use crate::time::nanos;
+use crate::time::{moment, nanos};
 
 /// A state machine at a moment of its past.
 pub struct Past<M> {
@@ -33,6 +33,11 @@ impl<M: StateMachine> Past<M> {
         self.replay.machine()
     }
 
+    /// The time of the snapshot. The machine has applied each command from then on.
+    pub fn replayed_since(&self) -> SystemTime {
+        moment(self.snapshot.time)
+    }
+
     /// Makes the data directory of one member of a new group that begins with this state. Then start the replica as that of any new group.
     ///
     /// The first member opens a history, whose id is returned. Replay [`Moment::BeginOf`](crate::Moment::BeginOf) that id for each other
@@ -46,11 +51,13 @@ impl<M: StateMachine> Past<M> {
         member: Restoration,
         new: &M,
     ) -> Result<HistoryId> {
-        if dir.as_ref().exists() {
-            return Err(RecoverError::Exists {
-                dir: dir.as_ref().into(),
-            }
-            .into());
+        // No history is opened for a directory that can't be made.
+        let (dir, replica) = (dir.as_ref().to_path_buf(), member.replica());
+        if dir.exists() {
+            return Err(RecoverError::Exists { dir }.into());
+        }
+        if !member.is_member() {
+            return Err(RecoverError::NotAMember { replica, dir }.into());
         }
         let Branch { id, .. } = self.branch(&member, 0, 0)?;
         self.replay

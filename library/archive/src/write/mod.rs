@@ -21,12 +21,15 @@ use self::task::Task;
 use self::writer::Writer;
 use crate::Archive;
 use crate::bucket::Bucket;
-use crate::error::Result;
+use crate::error::{ArchiveError, Result};
 
 /// The longest time that the last writes get when an archiver stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two looks at whether this replica leads, or whether a flush is done.
 const LOOK: Duration = Duration::from_millis(50);
+/// A follower tries the store after so many times the greatest lag, and then at this interval.
+const FIRST_TRY: u32 = 2;
+const TRY_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// How an archive is written. Give all replicas the same.
 #[derive(Clone, Copy, Debug)]
@@ -149,11 +152,18 @@ impl<M: StateMachine> Archiver<M> {
 
 impl<M: StateMachine> Job<M> {
     fn run(&self) {
-        let mut writer = None;
+        let (mut writer, mut try_at) = (
+            None,
+            Instant::now() + self.lags(FIRST_TRY).min(TRY_INTERVAL),
+        );
         while !self.bucket.cancel.is_cancelled() {
             if !leads(&self.replica) {
                 writer = None;
                 self.progress.follows();
+                if try_at <= Instant::now() {
+                    self.try_store();
+                    try_at = Instant::now() + TRY_INTERVAL;
+                }
                 thread::park_timeout(LOOK);
                 continue;
             }
@@ -161,6 +171,16 @@ impl<M: StateMachine> Job<M> {
             if let Err(error) = self.write(&mut writer) {
                 self.progress.failed(&error);
                 thread::park_timeout(self.interval());
+            }
+        }
+    }
+
+    /// A follower with wrong settings would otherwise notice them only when it leads, perhaps months later.
+    fn try_store(&self) {
+        match self.bucket.histories() {
+            Ok(_) | Err(ArchiveError::Interrupted(_)) => {}
+            Err(error) => {
+                tracing::warn!("this member could not write the archive if it led: {error}")
             }
         }
     }

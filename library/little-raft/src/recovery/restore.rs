@@ -88,6 +88,11 @@ impl Restoration {
         self.replica
     }
 
+    /// Whether that replica is one of the members. If not, the restore is refused.
+    pub fn is_member(&self) -> bool {
+        self.members.iter().any(|it| it.id == self.replica)
+    }
+
     /// A hash of the token and the members. It is the id of a group that begins with them, and without a state.
     pub fn members_hash(&self) -> u64 {
         cluster_id(&self.token, &self.members)
@@ -225,7 +230,7 @@ impl<M: StateMachine> Replay<M> {
 /// As if it had been started by those settings, which it is to be started by.
 fn make(dir: &Path, restoration: &Restoration) -> Result<WalStorage, RecoverError> {
     let replica = restoration.replica;
-    if !restoration.members.iter().any(|it| it.id == replica) {
+    if !restoration.is_member() {
         let dir = dir.into();
         return Err(RecoverError::NotAMember { replica, dir });
     }

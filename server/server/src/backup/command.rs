@@ -182,25 +182,27 @@ fn restored(restored: &Restored) -> String {
         origin,
     } = restored;
     let dir = data_dir.display();
-    let (others, note) = match origin {
-        Origin::Backup => ("from the same file by the same flags".into(), ""),
-        Origin::Etcd => (
-            "from the same file by the same flags".into(),
-            REVISIONS_CONTINUE,
-        ),
-        Origin::Archive { history, .. } => (
-            format!("by the same flags, but with `--history {history}` in place of a moment"),
-            "",
-        ),
-    };
-    let moment = match origin {
-        Origin::Archive { moment, .. } => format!("It has the keys of {moment}.\n"),
-        _ => String::new(),
+    let same_file =
+        "Restore the other members from the same file by the same flags, then start all".into();
+    let (next, note) = match origin {
+        Origin::Backup => (same_file, ""),
+        Origin::Etcd => (same_file, REVISIONS_CONTINUE),
+        Origin::Archive { moment, history } => {
+            let next = format!(
+                "It has the keys of {moment}.\n\
+                 Each other member needs its own restore, with its name, peer URL and data directory, and with `--history {history}` in \
+                 place of a moment.\n\
+                 Once all are restored, start them with the flags that they had"
+            );
+            (
+                next,
+                "A witness is not restored: add it anew afterwards, with `little-raft member add NAME --witness`.\n",
+            )
+        }
     };
     format!(
         "restored: {:x} of cluster {cluster:x}, in {dir}, which begins with revision {revision}\n\
-         {moment}\
-         Restore the other members {others}, then start all:\n  \
+         {next}:\n  \
            little-raft serve --data-dir {dir} ...\n{note}",
         id.0
     )

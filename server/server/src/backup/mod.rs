@@ -3,6 +3,7 @@
 mod archive;
 pub mod bump;
 mod command;
+mod deletions;
 pub mod etcd;
 pub mod file;
 mod past;

@@ -90,15 +90,34 @@ fn endpoints(servers: &[Server]) -> String {
 #[test]
 fn all_keys_are_deleted_by_mistake_and_come_back() {
     let archive = Archive::new();
-    let mut three = Server::three_with(&archive.flags());
+    let often = ["--archive-snapshot-interval=200ms"];
+    let mut three = Server::three_with(&[&archive.flags()[..], &often].concat());
     let all = endpoints(&three);
     archive.put(&all, "good");
     let (good, good_revision) = (Utc::after(SystemTime::now()).to_string(), revision(&all));
     soon(&all, &["del", "--prefix", ""]);
     archive.put(&all, "later");
+    let snapshots = || {
+        let list = archive.look(&["list"]).expect("it is listed");
+        let count = after(&list, ": ").split(' ').next().map(str::parse::<u32>);
+        count.expect("there is one").expect("it is a number")
+    };
+    let so_far = snapshots();
+    until("a snapshot after the deletion", || snapshots() > so_far + 1);
 
+    let deletions = archive.look(&["deletions"]).expect("they are listed");
+    let the_one =
+        format!(": 1 key from the first one on; the moment before is --revision {good_revision}\n");
+    assert!(
+        deletions.ends_with(&the_one) && deletions.lines().count() == 2,
+        "{deletions}"
+    );
     let good_revision = good_revision.to_string();
-    for moment in [["--at", &good], ["--revision", &good_revision]] {
+    for moment in [
+        ["--at", &good],
+        ["--revision", &good_revision],
+        ["--rev", &good_revision],
+    ] {
         let value = archive.look(&["get", "key", "--print-value-only", moment[0], moment[1]]);
         assert_eq!(value.as_deref(), Ok("good\n"));
     }
@@ -224,6 +243,22 @@ fn status_metrics_page_and_log_say_since_when_nothing_was_archived() {
 }
 
 #[test]
+fn a_member_without_the_key_says_so_before_it_leads() {
+    let archive = Archive::new();
+    let mut three = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&three), "value");
+    three[2].stop();
+    soon(
+        &endpoints(&three[..2]),
+        &["put", "key", "another one leads"],
+    );
+    three[2].drop_flag("--archive-key-file");
+    three[2].restart();
+    let warning = "if it led: the archive is encrypted";
+    until(warning, || three[2].said().contains(warning));
+}
+
+#[test]
 fn mistakes_are_told_and_leave_nothing_behind() {
     let archive = Archive::new();
     let mut server = Server::ours_with(&[&archive.flags()[..], &["--name", "default"]].concat());
@@ -246,7 +281,7 @@ fn mistakes_are_told_and_leave_nothing_behind() {
     );
     for (args, says) in [
         (
-            &["archive", "list", "--archive-url", &archive.url][..],
+            &["archive", "list", &archive.url][..],
             "name its key with --archive-key-file",
         ),
         (
