@@ -78,6 +78,7 @@ impl Common {
         follower.last_request = follower.last_request.max(append.stamp);
         follower.verified = follower.verified.max(matched);
         self.update_committed(append.committed);
+        self.check_unbound_witness(append.committed);
         self.compact_if_witness(append.compact_to);
         Ok(())
     }

@@ -49,6 +49,9 @@ impl Leader {
     }
 
     /// Decides up to which index each witness may drop its entries. The next AppendEntries tells it.
+    ///
+    /// The index doesn't depend on what the witness has acknowledged. A witness with a full disk can't store a new term, so it
+    /// acknowledges nothing to a new leader.
     pub(crate) fn compact_witnesses(&mut self, common: &Common) {
         let members = common.log.membership();
         let durable = self.member_value(common, common.log.durable(), |peer| peer.match_index);
@@ -56,7 +59,7 @@ impl Leader {
         let droppable = kept_by_others.min(common.committed);
         for witness in members.members.iter().filter(|member| member.witness) {
             if let Some(peer) = self.progress.get_mut(&witness.id) {
-                peer.compact_to = droppable.min(peer.match_index);
+                peer.compact_to = droppable;
             }
         }
     }
@@ -68,21 +71,36 @@ impl Common {
         self.log.applied = self.committed.min(self.log.durable());
     }
 
-    /// Drops the entries up to `index`, if this replica is a witness.
+    /// Drops the entries up to `index`, if this replica is a witness. It drops only those that are committed and durable here.
     pub(crate) fn compact_if_witness(&mut self, index: u64) {
         if self.config.witness && index > self.log.base().index {
             self.skip_apply();
-            self.compact(index);
+            self.compact(index.min(self.log.applied));
         }
     }
 
     /// Reports if the membership and the configuration disagree about whether this replica is a witness. The group
     /// would rely on entries or a state that the replica doesn't keep.
+    ///
+    /// Only a member with this data directory counts. Any other may be a former replica with the same id.
     pub(crate) fn check_witness(&mut self, membership: &Membership) {
         let own = membership.member(self.config.id);
         if own.is_some_and(|member| {
-            member.witness != self.config.witness && member.may_be(self.config.directory_id)
+            member.witness != self.config.witness
+                && member.directory_id == Some(self.config.directory_id)
         }) {
+            self.out.events.push(RaftEvent::WitnessMismatch);
+        }
+    }
+
+    /// Does the same for a member without a data directory, once the log has all that the leader has committed. A former replica
+    /// with this id was removed before that. So a new replica stops before it is promoted.
+    pub(crate) fn check_unbound_witness(&mut self, leader_committed: u64) {
+        let own = self.log.membership().member(self.config.id);
+        let differs = own.is_some_and(|member| {
+            member.witness != self.config.witness && member.directory_id.is_none()
+        });
+        if differs && self.follower.verified >= leader_committed {
             self.out.events.push(RaftEvent::WitnessMismatch);
         }
     }

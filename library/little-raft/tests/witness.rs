@@ -16,6 +16,7 @@ use little_raft::recovery::{Recovery, recover_group};
 use little_raft::status::State;
 use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
 use little_raft::{Builder, MemberChange, Replica, ReplicaId, StateMachine, Storage, Witness};
+use little_raft_core::{Base, HardState, Member, Membership, Position};
 
 const WITNESS: u64 = 3;
 
@@ -339,4 +340,48 @@ fn who_joins_as_something_else_than_it_is_stops() {
         assert_eq!(reason, StopReason::RoleMismatch);
         assert!(reason.is_failure(), "{reason}");
     }
+}
+
+/// The witness was stopped while it caught up. Its log ends before the removal of the full replica that had its id.
+#[test]
+fn a_witness_starts_with_a_membership_of_a_former_replica() {
+    let dir = Dir::new("former-replica");
+    let builder = || {
+        let builder = Replica::builder(WITNESS).join_once_added((1..=3).map(|id| (id, "")));
+        let builder = builder.cluster_id(7).data_dir(&dir.0);
+        builder.cluster(MemoryCluster::new().link(WITNESS))
+    };
+    let witness = builder().start_witness().expect("it starts");
+    outcome(witness.stop()).expect("nothing has failed");
+
+    let mut log = WalStorage::new(&dir.0);
+    let identity = log.identity().expect("it is read").expect("it is there");
+    let former = Member {
+        directory_id: Some(identity.directory_id ^ 1),
+        ..Member::voter(WITNESS, "")
+    };
+    let base = Base {
+        position: Position::new(5, 1),
+        membership: Membership::initial([Member::voter(1, ""), former]),
+        ..Base::default()
+    };
+    let write = Write {
+        number: 1,
+        hard_state: HardState {
+            term: 1,
+            ..HardState::default()
+        },
+        base: Some(Box::new(base)),
+        entries: [].into(),
+    };
+    let bootstrap = Bootstrap {
+        cluster: identity.cluster,
+        replica: identity.replica,
+        initial_members: identity.initial_members,
+        directory_id: identity.directory_id,
+    };
+    log.open(&bootstrap).expect("it opens");
+    log.append(&[write]).expect("it has room");
+    drop(log);
+    builder().start_witness().expect("it starts again");
 }

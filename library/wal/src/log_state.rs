@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use little_raft_core::{Base, Entry, EntryKind, HardState, Position};
+use little_raft_core::{Base, Entry, EntryKind, HardState, Position, Write};
 
 /// A range of bytes in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,6 +170,39 @@ impl LogState {
     /// Returns the oldest segment that holds an entry of the log.
     pub(crate) fn oldest_segment(&self) -> Option<u64> {
         self.runs.front().map(|run| run.span.segment)
+    }
+
+    /// Returns a write with only the newest base of `writes` that may go before them, if the oldest segment is free after it.
+    ///
+    /// Such a base is an entry of this log, and none of the writes replaces it. The hard state stays as it is: a newer one may
+    /// count entries as committed that are not stored yet.
+    pub(crate) fn write_that_frees_a_segment(
+        &self,
+        writes: &[&Write],
+        active: u64,
+    ) -> Option<Write> {
+        let firsts = writes.iter().filter_map(|write| write.entries.first());
+        let first_new = firsts.map(|entry| entry.position.index).min();
+        let bases = writes.iter().filter_map(|write| write.base.as_deref());
+        let base = bases
+            .filter(|base| base.position.index > self.base.position.index)
+            .take_while(|base| {
+                let Position { index, term } = base.position;
+                self.term_at(index) == Some(term) && first_new.is_none_or(|first| index < first)
+            })
+            .last()?;
+        let oldest = self.oldest_segment().filter(|oldest| *oldest < active)?;
+        let mut in_oldest = self
+            .runs
+            .iter()
+            .take_while(|run| run.span.segment == oldest);
+        let is_free = in_oldest.all(|run| run.last() <= base.position.index);
+        is_free.then(|| Write {
+            number: 0,
+            hard_state: self.hard_state,
+            base: Some(Box::new(base.clone())),
+            entries: [].into(),
+        })
     }
 
     /// Returns whether two states are equal, apart from the places of their entries.

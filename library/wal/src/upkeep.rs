@@ -170,7 +170,9 @@ impl Shared {
         let full_size = segment.bytes == self.options.segment_bytes();
         // A reader that still holds the file must not see it overwritten.
         let unread = Arc::try_unwrap(segment).is_ok();
-        if unread && full_size && upkeep.recycled.len() < RECYCLED_MAX {
+        // On a full disk the next segments are small, so the file would only hold the room that they need.
+        let has_room = !self.low_space.load(Ordering::Relaxed);
+        if unread && full_size && has_room && upkeep.recycled.len() < RECYCLED_MAX {
             let name = path.with_extension("recycled");
             if self.disk.rename(&path, &name).is_ok() {
                 upkeep.recycled.push(name);

@@ -59,6 +59,11 @@ impl Options {
     pub(crate) fn first_bytes(&self) -> u64 {
         self.segment_bytes().min(1 << 20)
     }
+
+    /// Returns the room at the end of the last segment that is kept for [`Wal::make_room`].
+    fn kept_bytes(&self) -> u64 {
+        (self.first_bytes() / 4).min(16 << 10)
+    }
 }
 
 /// The content of a data directory, as [`Wal::open`] has found it.
@@ -246,8 +251,10 @@ impl Wal {
     ///
     /// When this returns, all writes are durable (rule 1) and can be read. An empty list is allowed.
     ///
+    /// On a full disk, a base among the writes goes first if that frees a segment. It stays also if the writes are refused.
+    ///
     /// # Errors
-    /// [`AppendError::NoSpace`], [`AppendError::TooLarge`] and [`AppendError::BadEntry`] have written nothing; any
+    /// [`AppendError::NoSpace`], [`AppendError::TooLarge`] and [`AppendError::BadEntry`] have written nothing else; any
     /// other error closes the log for good (rule 2).
     ///
     /// # Panics
@@ -258,10 +265,32 @@ impl Wal {
             return Ok(self.shared.appended());
         }
         self.check(writes)?;
-        let runs = self.write_batch(writes)?;
+        let kept = self.shared.options.kept_bytes();
+        let runs = match self.write_batch(writes, kept) {
+            Err(AppendError::NoSpace { .. }) if self.make_room(writes)? => {
+                self.write_batch(writes, kept)?
+            }
+            written => written?,
+        };
         self.commit(writes, runs);
         self.marked = false;
         Ok(self.shared.appended())
+    }
+
+    /// Stores a base of these writes ahead of them, and drops the segments before it. Returns whether there was such a base.
+    ///
+    /// Otherwise a log that has filled its disk would stay full: the base would wait behind writes that wait for its room.
+    fn make_room(&mut self, writes: &[&Write]) -> Result<bool, AppendError> {
+        let active = self.active.number;
+        let Some(write) = self.with_log(|log| log.write_that_frees_a_segment(writes, active))
+        else {
+            return Ok(false);
+        };
+        let runs = self.write_batch(&[&write], 0)?;
+        self.commit(&[&write], runs);
+        self.marked = false;
+        self.shared.maintain()?;
+        Ok(true)
     }
 
     /// Writes a marker behind the newest append. The marker proves that the append was flushed, so recovery can tell
@@ -275,7 +304,7 @@ impl Wal {
         if self.marked {
             return Ok(());
         }
-        match self.write_batch(&[]) {
+        match self.write_batch(&[], 0) {
             // A marker behind a torn tail needs a new segment. The next append, or the next call, tries again.
             Err(AppendError::NoSpace { .. }) => {}
             written => self.marked = written.map(|_| true)?,
@@ -343,10 +372,10 @@ impl Wal {
     }
 
     /// Writes and flushes one batch, in the next segment if this one is full. Returns the places of each write's
-    /// entries.
-    fn write_batch(&mut self, writes: &[&Write]) -> Result<Vec<Vec<Run>>, AppendError> {
+    /// entries. The batch is refused unless `kept` bytes or a next segment remain behind it.
+    fn write_batch(&mut self, writes: &[&Write], kept: u64) -> Result<Vec<Vec<Run>>, AppendError> {
         let mut buffer = std::mem::take(&mut self.buffer);
-        let written = self.write_batch_from(&mut buffer, writes);
+        let written = self.write_batch_from(&mut buffer, writes, kept);
         if buffer.capacity() <= BUFFER_BYTES_KEPT {
             self.buffer = buffer;
         }
@@ -357,6 +386,7 @@ impl Wal {
         &mut self,
         buffer: &mut BytesMut,
         writes: &[&Write],
+        kept: u64,
     ) -> Result<Vec<Vec<Run>>, AppendError> {
         let mut runs = encode_batch(buffer, 0, None, writes);
         let is_marker = writes.is_empty();
@@ -369,8 +399,11 @@ impl Wal {
         let body = if self.must_roll || needed > self.active.bytes {
             runs =
                 self.with_log(|log| encode_batch(buffer, SEGMENT_HEADER_BYTES, Some(log), writes));
-            self.write_next_segment(buffer)?
+            self.write_next_segment(buffer, kept)?
         } else {
+            if needed + kept > self.active.bytes {
+                self.next_segment(0)?;
+            }
             self.write_here(buffer, begin)?
         };
         for run in runs.iter_mut().flatten() {
@@ -391,8 +424,8 @@ impl Wal {
 
     /// Begins the next segment with this batch. The segment's header, the opening record and the writes are still one
     /// write and one flush.
-    fn write_next_segment(&mut self, buffer: &mut BytesMut) -> Result<u64, AppendError> {
-        let need = end_with_marker(buffer.len() as u64);
+    fn write_next_segment(&mut self, buffer: &mut BytesMut, kept: u64) -> Result<u64, AppendError> {
+        let need = end_with_marker(buffer.len() as u64) + kept;
         let next = self.next_segment(need)?;
         let identity = segment_identity(self.shared.directory_id, next.number);
         let header = SegmentHeader {

@@ -468,3 +468,60 @@ fn an_append_beyond_the_bound_is_refused_and_writes_nothing() {
     assert_eq!(disk.take_ops(), []);
     wal.append(&[&write(1, 2, 1)]).expect("goes on");
 }
+
+/// Appends entries until the disk is full to the last one that fits. Returns the refused write.
+fn fill(disk: &TestDisk, wal: &mut Wal) -> Write {
+    for index in 1.. {
+        if index == 100 {
+            disk.set_room(Some(disk.used()));
+        }
+        wal.maintenance().expect("upkeep");
+        let next = write(index, 1, 1);
+        match wal.append(&[&next]) {
+            Ok(_) => {}
+            Err(AppendError::NoSpace { .. }) => return next,
+            Err(error) => panic!("{error}"),
+        }
+    }
+    unreachable!("the disk fills")
+}
+
+/// A witness's log fills its disk. The base that makes room comes behind a write that has none.
+#[test]
+fn a_base_makes_room_for_the_writes_before_it() {
+    let disk = Arc::new(TestDisk::default());
+    let (mut wal, _) = open(&disk).expect("opens");
+    let mut writes = vec![fill(&disk, &mut wal)];
+    let last = writes[0].entries[0].position.index;
+    // The base rises in small steps, as when a member catches up. The first steps free no segment.
+    for base in 1.. {
+        assert!(base < 100, "the disk stays full");
+        writes.push(write_with_base(base, 1));
+        if wal.append(&writes.iter().collect::<Vec<_>>()).is_ok() {
+            let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
+            assert_eq!(recovered.restored.base.position.index, base);
+            assert_eq!(recovered.restored.last, last);
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_base_that_goes_first_takes_nothing_else_along() {
+    let disk = Arc::new(TestDisk::default());
+    let (mut wal, _) = open(&disk).expect("opens");
+    let next = fill(&disk, &mut wal).entries[0].position.index;
+    let restored = || open(&disk.after_power_cut()).expect("opens").1.restored;
+    let before = restored();
+    // This write is larger than the whole disk, and of a later term.
+    let large = write(next, 10_000, 2);
+    wal.append(&[&large, &write_with_base(next, 2)])
+        .expect_err("no room");
+    assert_eq!(restored(), before, "the log lacks the entry of this base");
+    wal.append(&[&large, &write_with_base(50, 1)])
+        .expect_err("no room");
+    let after = restored();
+    assert_eq!(after.base.position, Position::new(50, 1));
+    assert_eq!(after.hard_state, before.hard_state);
+    assert_eq!(after.last, before.last);
+}

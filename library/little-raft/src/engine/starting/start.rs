@@ -119,7 +119,10 @@ impl Opening {
 fn check_part<M: StateMachine>(opened: &Opened) -> Result<(), StartError> {
     let id = opened.identity.replica;
     let members = newest_membership(&opened.restored);
-    match members.member(id).map(|member| member.witness) {
+    // A replica that is catching up may have a membership of a former replica with its id.
+    let own = members.member(id);
+    let own = own.filter(|member| member.may_be(opened.identity.directory_id));
+    match own.map(|member| member.witness) {
         Some(true) if !M::is_witness() => Err(StartError::IsWitness { id }),
         Some(false) if M::is_witness() => Err(StartError::NoWitness { id }),
         _ => Ok(()),
