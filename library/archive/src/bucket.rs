@@ -216,11 +216,11 @@ fn unless_missing<T>(result: object_store::Result<T>) -> object_store::Result<Op
 }
 
 /// Returns the words of an error in one line, with its first cause, and with advice where the words give none.
-fn explain(error: &object_store::Error) -> String {
+pub(crate) fn explain(error: &(dyn std::error::Error + 'static)) -> String {
     let whole = error.to_string();
     let words = whole.split_whitespace().collect::<Vec<_>>().join(" ");
     let mut text: String = words.chars().take(REASON_CHARS_MAX).collect();
-    let causes = std::iter::successors(Some(error as &dyn std::error::Error), |it| it.source());
+    let causes = std::iter::successors(Some(error), |it| it.source());
     if let Some(cause) = causes
         .last()
         .map(ToString::to_string)

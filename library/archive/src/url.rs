@@ -15,6 +15,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, RetryConfig};
 
 use crate::ArchiveError;
+use crate::bucket::explain;
 
 const KINDS: &str = "write s3://bucket/prefix, gs://bucket/prefix, az://container/prefix, or the path of a directory";
 
@@ -24,7 +25,7 @@ type Found = (Arc<dyn ObjectStore>, Option<PathBuf>);
 pub(crate) fn store(url: &str) -> Result<Found, ArchiveError> {
     find(url).map_err(|error| ArchiveError::Url {
         url: url.into(),
-        reason: error.to_string(),
+        reason: explain(&*error),
     })
 }
 

@@ -1,4 +1,5 @@
-"""Two clusters run side by side, one with an archive. Both take 1,000 writes a second; afterwards, in turn, as many as they can."""
+"""A cluster with an archive takes 1,000 writes a second for some minutes. One without does so for a minute before and after that: two cores
+are too few for both at once. Then both take as many writes as they can, in turn."""
 
 import re
 import statistics
@@ -16,21 +17,16 @@ def size(scene):
     return float(re.search(r"([\d.]+) MB", scene.run("archive", "list", "--archive-url", URL).stdout)[1])
 
 
-def keep_pace(scene, clusters):
-    loads = [Load(it, RATE) for it in clusters.values()]
-    time.sleep(60 * MINUTES)
-    for load in loads:
-        load.is_over = True
-    print("| | writes a second | median | slowest hundredth | processor time of three members |\n|---|---|---|---|---|")
-    for (name, cluster), load in zip(clusters.items(), loads):
-        load.end()
-        assert not load.failures, load.failures[:3]
-        times = statistics.quantiles((1000 * (ended - sent) for sent, ended, _ in load.writes), n=100)
-        busy = sum(it.processor_seconds() for it in cluster.members)
-        print(f"| {name} | {len(load.writes) / 60 / MINUTES:.0f} | {times[49]:.1f} ms | {times[98]:.1f} ms | {busy:.0f} s |")
-    megabytes, (without, archived) = size(scene), (len(it.writes) for it in loads)
-    print(f"ratio of the rates: {archived / without:.3f}; the archive has {megabytes:.1f} MB, {megabytes * 1e6 / archived:.0f} bytes a write", flush=True)
-    assert archived > 0.9 * without
+def keep_pace(name, cluster, minutes):
+    """Prints a row of the table, and returns the number of writes."""
+    busy = lambda: sum(it.processor_seconds() for it in cluster.members)
+    before, load = busy(), Load(cluster, RATE, clients=16)
+    time.sleep(60 * minutes)
+    load.end()
+    assert not load.failures, load.failures[:3]
+    count, times = len(load.writes), statistics.quantiles((1000 * (ended - sent) for sent, ended, _ in load.writes), n=100)
+    print(f"| {name} | {count / 60 / minutes:.0f} | {times[49]:.1f} ms | {times[98]:.1f} ms | {1e6 * (busy() - before) / count:.0f} µs |", flush=True)
+    return count
 
 
 def greatest_rate(cluster):
@@ -40,9 +36,14 @@ def greatest_rate(cluster):
 
 
 with Scene() as scene:
-    clusters = {"without an archive": Cluster(scene, "plain"), "with an encrypted archive": Cluster(scene, "archived", URL)}
-    keep_pace(scene, clusters)
-    rounds = [[greatest_rate(it) for it in clusters.values()] for _ in range(ROUNDS)]
-    ratios = sorted(archived / without for without, archived in rounds)
+    plain, archived = Cluster(scene, "plain"), Cluster(scene, "archived", URL)
+    print("| | writes a second | median | slowest hundredth | processor time of three members for a write |\n|---|---|---|---|---|")
+    keep_pace("without an archive, before", plain, 1)
+    count = keep_pace("with an encrypted archive", archived, MINUTES)
+    keep_pace("without an archive, after", plain, 1)
+    print(f"the archive has {size(scene):.1f} MB, {size(scene) * 1e6 / count:.0f} bytes a write", flush=True)
+    assert count > 0.9 * RATE * 60 * MINUTES
+    rounds = [(greatest_rate(plain), greatest_rate(archived)) for _ in range(ROUNDS)]
+    ratios = sorted(with_it / without for without, with_it in rounds)
     rates = [statistics.median(it) for it in zip(*rounds)]
     print(f"at full speed: {rates[0]} and {rates[1]} writes a second; ratio {statistics.median(ratios):.2f} ({ratios[0]:.2f}-{ratios[-1]:.2f})")

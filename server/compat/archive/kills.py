@@ -11,7 +11,7 @@ from programs import Cluster, Load, Scene, encoded, pairs, spelled, until
 KILLS, MOMENTS = map(int, [*sys.argv[1:], *["20", "100"][len(sys.argv) - 1 :]])
 URL = "s3://past/kills"
 # The group's clock follows the machine's, and a new leader takes it over from messages that were on their way for some time.
-CLOCKS_APART = 0.05
+CLOCKS_APART = 0.2
 
 
 def archived(scene, *moment):

@@ -35,8 +35,8 @@ enum Next {
     #[default]
     NotBegun,
     Uploading(Task<io::Result<Manifest>>),
-    /// Its parts are stored, and it waits for the chain.
-    Uploaded(SnapshotName, Manifest),
+    /// Its parts are stored. It waits until the chain has reached its time, and the index that was applied then.
+    Uploaded(SnapshotName, Manifest, u64),
 }
 
 impl Snapshots {
@@ -83,9 +83,12 @@ impl Snapshots {
         history: HistoryId,
         end: &End,
     ) -> Result<()> {
-        if let Next::Uploaded(name, manifest) = self.next
+        if let Next::Uploaded(mut name, manifest, applied) = self.next
             && name.time <= end.until
+            && applied <= end.last.0.index
         {
+            // A new leader's clock may be a little behind the entries.
+            name.time = name.time.max(end.last.1);
             // If the name is taken, a retry has met its own first attempt.
             job.bucket.create(&name.path(history), &manifest)?;
             (self.newest, self.next, self.failed) = (Some(name), Next::NotBegun, None);
@@ -141,6 +144,10 @@ impl<M: StateMachine> Job<M> {
             time: self.replica.time(),
             segment: manifest.first.number,
         };
-        Ok(Next::Uploaded(name, manifest))
+        Ok(Next::Uploaded(
+            name,
+            manifest,
+            self.replica.status().applied,
+        ))
     }
 }

@@ -89,8 +89,8 @@ impl Progress {
     /// The archive had all that was applied at the time `now`, which was the instant `at`.
     pub fn is_up_to_date(&self, now: u64, at: Instant) {
         let mut known = self.known();
-        (known.fresh_at, known.complete_until) = (Some(at), now);
-        known.error = None;
+        (known.fresh_at, known.error) = (Some(at), None);
+        known.complete_until = known.complete_until.max(now);
     }
 
     pub fn failed(&self, error: &dyn std::error::Error) {

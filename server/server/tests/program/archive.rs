@@ -95,6 +95,8 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
     let all = endpoints(&three);
     archive.put(&all, "good");
     let (good, good_revision) = (Utc::after(SystemTime::now()).to_string(), revision(&all));
+    let is_over = || archive.look(&["get", "key", "--at", &good]).is_ok();
+    until("the group's clock to pass that moment", is_over);
     soon(&all, &["del", "--prefix", ""]);
     archive.put(&all, "later");
     let snapshots = || {
@@ -303,13 +305,9 @@ fn the_archive_has_no_key_that_signs_tokens() {
     let folder = Folder::new();
     let url = folder.0.join("archive").display().to_string();
     let mut server = Server::ours_with(&["--archive-url", &url, "--archive-max-lag=100ms"]);
-    soon(
-        &server.client_url,
-        &["put", "key", "a value that can be found"],
-    );
-    until("its key", || {
-        server.said().contains("the cluster has this member's name")
-    });
+    let has_published = || server.said().contains("the cluster has this member's name");
+    until("its key to be in the log", has_published);
+    soon(&server.client_url, &["put", "key", "value"]);
     let has_begun =
         || ended(&["archive", "get", "key", "--archive-url", &url]).is_ok_and(|it| !it.is_empty());
     until("the archive", has_begun);
