@@ -34,7 +34,7 @@ fn old_objects_go_and_each_kept_moment_stays() {
         !names("").any(|it| old.contains(&it))
     });
     let all = member.list();
-    member.stop();
+    member.flushed().stop();
 
     assert!(matches!(
         replay(&archive, Moment::At(first)),

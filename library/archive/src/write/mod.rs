@@ -143,9 +143,7 @@ impl<M: StateMachine> Archiver<M> {
 
     /// Archives the last writes, for two seconds at most, and ends. Call it before the replica stops.
     pub fn stop(&self) {
-        if self.status().behind_since.is_none() {
-            self.flush(STOP_TIMEOUT);
-        }
+        self.flush(STOP_TIMEOUT);
         self.task.cancel();
     }
 }
