@@ -1,4 +1,4 @@
-//! What can go wrong with an archive.
+//! The errors of an archive.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub enum ArchiveError {
     Url {
         /// The URL.
         url: String,
-        /// What is wrong with it, or with the variables for it.
+        /// The fault in the URL, or in the variables for it.
         reason: String,
     },
     /// The key file can't be used.
@@ -29,7 +29,7 @@ pub enum ArchiveError {
     KeyFile {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The fault.
         reason: String,
     },
     /// The store can't be reached, or refuses.
@@ -53,7 +53,7 @@ pub enum ArchiveError {
     Damaged {
         /// Its name behind the archive's URL.
         object: String,
-        /// What is wrong with it.
+        /// The fault.
         what: String,
     },
     /// A snapshot can't be loaded.

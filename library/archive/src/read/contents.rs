@@ -1,4 +1,4 @@
-//! What an archive has: its histories, and the moments of each that can be restored.
+//! The contents of an archive: its histories, and the moments of each that can be restored.
 
 use std::fmt;
 use std::ops::RangeInclusive;

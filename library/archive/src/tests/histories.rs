@@ -1,4 +1,4 @@
-//! What two groups write never mixes.
+//! The histories of two groups never mix.
 
 use std::path::Path;
 use std::process::Command;
