@@ -43,11 +43,11 @@ pub trait Storage: Send + 'static {
     /// stops the replica (rule 2).
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError>;
 
-    /// Called when nothing was appended for a while, with time to spare.
+    /// Called between appends about once a second, and at shutdown, for periodic work.
     ///
     /// # Errors
-    /// As [`append`](Self::append).
-    fn idle(&mut self) -> Result<(), StorageError> {
+    /// Any error stops the replica. Return [`StorageError::Damaged`] if stored data was lost.
+    fn maintain(&mut self) -> Result<(), StorageError> {
         Ok(())
     }
 

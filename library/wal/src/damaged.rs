@@ -6,7 +6,7 @@ use little_raft_core::{HardState, Identity, Position};
 
 use crate::directory::lock;
 use crate::disk::{Disk, DiskLock};
-use crate::error::OpenError;
+use crate::error::{OpenError, unless_corrupt};
 use crate::log_state::LogState;
 use crate::manifest::Manifest;
 use crate::recovery::readable_part;
@@ -32,14 +32,16 @@ impl DamagedDirectory {
     /// Locks and reads the directory `dir`. Damage is no error here.
     ///
     /// # Errors
-    /// If the directory can't be listed or locked. [`OpenError::Locked`] means that the replica is running.
+    /// If the directory cannot be locked, or an I/O error occurs. [`OpenError::Locked`] means that the replica is running.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, OpenError> {
         let failed = |error| OpenError::io(dir, error);
         disk.create_dir(dir).map_err(failed)?;
         let lock = lock(disk, dir)?;
-        let identity = Wal::identity(disk, dir).ok().flatten();
-        let log = identity.as_ref().and_then(|it| read_log(disk, dir, it));
-        let log = log.unwrap_or_default();
+        let identity = unless_corrupt(Wal::identity(disk, dir))?.flatten();
+        let log = match &identity {
+            Some(identity) => read_log(disk, dir, identity.directory_id)?,
+            None => LogState::default(),
+        };
         let mut names = disk.list(dir).map_err(failed)?;
         names.retain(|name| turn(name).is_some());
         names.sort_by_key(|name| turn(name));
@@ -54,14 +56,11 @@ impl DamagedDirectory {
     }
 }
 
-fn read_log(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Option<LogState> {
-    let manifest = Manifest::load(disk, dir, identity.directory_id).ok()?;
-    Some(readable_part(
-        disk,
-        dir,
-        identity.directory_id,
-        manifest.listed(),
-    ))
+fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, OpenError> {
+    match unless_corrupt(Manifest::load(disk, dir, directory_id))? {
+        Some(manifest) => readable_part(disk, dir, directory_id, manifest.listed()),
+        None => Ok(LogState::default()),
+    }
 }
 
 /// Returns when a file of the log is removed. The manifest goes first and the identity last: one without the other is damage.

@@ -12,7 +12,7 @@ use crate::Options;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{Damage, OpenError};
 use crate::identity::{self, Bootstrap};
-use crate::manifest::{Listed, Manifest};
+use crate::manifest::{Listed, LogOffset, Manifest};
 use crate::recovery::read_header;
 use crate::segment::{
     BATCH_HEADER_BYTES, BatchHeader, Chain, SEGMENT_HEADER_BYTES, Segment, SegmentHeader,
@@ -56,6 +56,8 @@ pub(crate) fn create(
     let listed = Listed {
         first: FIRST_SEGMENT,
         last: FIRST_SEGMENT,
+        last_bytes: options.first_bytes(),
+        synced: LogOffset::default(),
     };
     Manifest::create(disk, dir, identity.directory_id, listed)
         .map_err(|error| OpenError::io(&dir.join("manifest"), error))?;
@@ -79,6 +81,7 @@ fn make_first_segment(
         identity,
         previous_end: 0,
         chain,
+        bytes: options.first_bytes(),
     };
     let mut begin = BytesMut::from(&header.to_bytes()[..]);
     begin.put_bytes(0, BATCH_HEADER_BYTES);

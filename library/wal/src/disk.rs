@@ -99,6 +99,12 @@ pub trait DiskFile: Send + Sync {
     /// # Errors
     /// Any error of the operating system.
     fn length(&self) -> io::Result<u64>;
+
+    /// Returns whether `path` refers to this file, rather than to nothing or to a copy.
+    ///
+    /// # Errors
+    /// Any error of the operating system, except that `path` does not exist.
+    fn is_at(&self, path: &Path) -> io::Result<bool>;
 }
 
 /// A held lock. Dropping it releases the lock.

@@ -155,6 +155,15 @@ impl OpenError {
     }
 }
 
+/// Returns `None` for a file that was read successfully but cannot be parsed. Other errors prove
+/// nothing about the file's content, so they remain errors.
+pub(crate) fn unless_corrupt<T>(result: Result<T, OpenError>) -> Result<Option<T>, OpenError> {
+    match result {
+        Err(OpenError::Damaged(_) | OpenError::OtherFormat { .. }) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
 /// The reason why nothing was appended.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -229,4 +238,11 @@ pub enum ReadError {
         /// The operating system's error.
         source: io::Error,
     },
+}
+
+impl ReadError {
+    pub(crate) fn io(file: &Path, source: io::Error) -> Self {
+        let file = file.to_path_buf();
+        Self::Io { file, source }
+    }
 }

@@ -141,7 +141,8 @@ pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, Open
     let Some(file) = SmallFile::read(disk, &path, MAGIC, BYTES_MAX, wrong_magic)? else {
         return Ok(None);
     };
-    if file.version != FORMAT_VERSION {
+    // Version 0 never existed, so it means that the file was zeroed.
+    if file.version != FORMAT_VERSION && file.version != 0 {
         return Err(other_format(&path, file.version));
     }
     match Identity::from_bytes(file.content(&path)?) {

@@ -1,5 +1,5 @@
-//! The list of the segments that must exist. It has two slots in one small file, which are written in turn, so a full
-//! disk can't stop a change.
+//! The manifest lists the segments that must exist and how far they are synced. Its two slots are
+//! overwritten alternately, so it can be updated on a full disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,17 +15,29 @@ use crate::identity::other_format;
 const NAME: &str = "manifest";
 const MAGIC: &[u8; 8] = b"LRMANIF\n";
 const SLOT_BYTES: usize = 4096;
-const USED_BYTES: usize = 48;
+const USED_BYTES: usize = 72;
 /// The bound of believable numbers. No log reaches so many changes or segments, so a larger number is damage.
 const PLAUSIBLE_MAX: u64 = 1 << 62;
 
-/// The range of segments that must exist. Invariant: `first <= last`, and both only rise.
+/// A byte position in the log. Positions are ordered by segment, then by offset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LogOffset {
+    pub(crate) segment: u64,
+    pub(crate) offset: u64,
+}
+
+/// The data that must exist. Invariant: `first <= last`, and `first`, `last` and `synced` never
+/// decrease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Listed {
     /// The oldest segment.
     pub(crate) first: u64,
     /// The newest segment. It alone may be prepared and not begun yet.
     pub(crate) last: u64,
+    /// The length of the newest segment, which may not have a header yet to record it in.
+    pub(crate) last_bytes: u64,
+    /// The end of the log at the last checkpoint. All batches before it were synced.
+    pub(crate) synced: LogOffset,
 }
 
 pub(crate) struct Manifest {
@@ -101,11 +113,17 @@ impl Manifest {
         &self.path
     }
 
+    pub(crate) fn file(&self) -> &Arc<dyn DiskFile> {
+        &self.file
+    }
+
     /// Changes the list, durably. After an error it is unknown which list is on the disk, so the log must close (rule
     /// 2).
     pub(crate) fn change(&mut self, listed: Listed) -> io::Result<()> {
         assert!(
-            listed.first >= self.listed.first && listed.last >= self.listed.last,
+            listed.first >= self.listed.first
+                && listed.last >= self.listed.last
+                && listed.synced >= self.listed.synced,
             "the list of segments went back from {:?} to {listed:?}",
             self.listed
         );
@@ -128,11 +146,14 @@ impl Manifest {
 }
 
 fn slot(directory_id: u64, generation: u64, listed: Listed) -> BytesMut {
-    let mut body = BytesMut::with_capacity(32);
+    let mut body = BytesMut::with_capacity(USED_BYTES);
     body.put_u64_le(directory_id);
     body.put_u64_le(generation);
     body.put_u64_le(listed.first);
     body.put_u64_le(listed.last);
+    body.put_u64_le(listed.last_bytes);
+    body.put_u64_le(listed.synced.segment);
+    body.put_u64_le(listed.synced.offset);
     let mut bytes = BytesMut::with_capacity(USED_BYTES);
     bytes.put_slice(MAGIC);
     bytes.put_u32_le(FORMAT_VERSION);
@@ -158,6 +179,11 @@ fn parse(bytes: &[u8], directory_id: u64) -> Result<Option<(u64, Listed)>, u32> 
     let listed = Listed {
         first: bytes.get_u64_le(),
         last: bytes.get_u64_le(),
+        last_bytes: bytes.get_u64_le(),
+        synced: LogOffset {
+            segment: bytes.get_u64_le(),
+            offset: bytes.get_u64_le(),
+        },
     };
     let is_plausible = listed.first <= listed.last && generation.max(listed.last) < PLAUSIBLE_MAX;
     let sound = valid && version == FORMAT_VERSION && is_plausible;
@@ -170,10 +196,15 @@ mod tests {
 
     #[test]
     fn a_list_that_could_not_be_changed_again_is_not_valid() {
-        let few = Listed { first: 1, last: 2 };
-        let many = Listed {
+        let few = Listed {
             first: 1,
+            last: 2,
+            last_bytes: 4096,
+            synced: LogOffset::default(),
+        };
+        let many = Listed {
             last: u64::MAX,
+            ..few
         };
         assert_eq!(parse(&slot(7, 3, few), 7), Ok(Some((3, few))));
         assert_eq!(parse(&slot(7, u64::MAX, few), 7), Ok(None));

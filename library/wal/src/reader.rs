@@ -129,10 +129,7 @@ fn read_run(segment: &Segment, run: &Run, stop: u64) -> Result<Vec<Entry>, ReadE
     let filled = segment
         .file
         .read_at(&mut bytes, run.span.offset)
-        .map_err(|source| ReadError::Io {
-            file: segment.path.clone(),
-            source,
-        })?;
+        .map_err(|error| ReadError::io(&segment.path, error))?;
     bytes.truncate(filled);
     let mut input = Bytes::from(bytes);
     let mut entries = Vec::new();

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::disk::Disk;
-use crate::error::{Damage, OpenError};
+use crate::error::{Damage, OpenError, unless_corrupt};
 use crate::identity::other_format;
 use crate::log_state::{LogState, Run};
-use crate::manifest::Listed;
+use crate::manifest::{Listed, LogOffset};
 use crate::record::{BadRecord, Record, decode_record};
 use crate::segment::{
-    ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Beginning, Chain, SECTOR_BYTES,
-    SEGMENT_HEADER_BYTES, Segment, SegmentHeader, batch_bytes, segment_identity, segment_path,
+    ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Beginning, Chain, SEGMENT_HEADER_BYTES, Segment,
+    SegmentHeader, batch_bytes, segment_identity, segment_path,
 };
 
 const WINDOW_BYTES: u64 = 1 << 20;
@@ -75,16 +75,17 @@ pub(crate) fn recover(
     read_segments(disk, dir, listed, &mut Scan::new(directory_id))
 }
 
-/// Returns the log as it is up to the first damage.
+/// Returns the log up to the first corruption. An I/O error is returned as such, because the rest
+/// of the log may be intact.
 pub(crate) fn readable_part(
     disk: &dyn Disk,
     dir: &Path,
     directory_id: u64,
     listed: Listed,
-) -> LogState {
+) -> Result<LogState, OpenError> {
     let mut scan = Scan::new(directory_id);
-    let found = read_segments(disk, dir, listed, &mut scan);
-    found.map_or(scan.log, |found| found.log)
+    let found = unless_corrupt(read_segments(disk, dir, listed, &mut scan))?;
+    Ok(found.map_or(scan.log, |found| found.log))
 }
 
 fn read_segments(
@@ -139,6 +140,14 @@ fn read_segments(
         torn = scan.torn_beginning(spare)?;
         must_roll |= torn.is_some();
     }
+    // Only the end of the log can be truncated without a later segment header proving it.
+    if let Some((segment, header)) = begun.last() {
+        check_length(segment, segment.bytes, header.bytes)?;
+    }
+    if let Some(spare) = &spare {
+        check_length(spare, spare.bytes, listed.last_bytes)?;
+    }
+    check_synced(dir, listed.synced, &active, end.offset)?;
     scan.check_log(&active)?;
     Ok(Found {
         log: std::mem::take(&mut scan.log),
@@ -151,6 +160,34 @@ fn read_segments(
         torn,
         spare,
     })
+}
+
+/// Rejects a segment whose file is shorter than the `recorded` length. A crash cannot cause that,
+/// because a file is allocated and synced before the manifest lists it.
+pub(crate) fn check_length(segment: &Segment, length: u64, recorded: u64) -> Result<(), Damage> {
+    if length < recorded {
+        let what = format!("the file was truncated from {recorded} bytes");
+        return Err(Damage::new(&segment.path, length, what));
+    }
+    Ok(())
+}
+
+/// Rejects a log whose valid batches end before the last checkpoint.
+fn check_synced(dir: &Path, synced: LogOffset, active: &Segment, end: u64) -> Result<(), Damage> {
+    let found = LogOffset {
+        segment: active.number,
+        offset: end,
+    };
+    if found < synced {
+        let offset = if found.segment == synced.segment {
+            end
+        } else {
+            0
+        };
+        let what = format!("the file was synced up to byte {}", synced.offset);
+        return Err(Damage::new(segment_path(dir, synced.segment), offset, what));
+    }
+    Ok(())
 }
 
 type Opened = (Arc<Segment>, Option<SegmentHeader>);
@@ -253,8 +290,7 @@ impl Scan {
         let mut offset = SEGMENT_HEADER_BYTES as u64;
         let mut newest = None;
         while stop.is_none_or(|stop| offset < stop) {
-            let Some((begin, header, body)) = self.next_batch(&mut window, identity, offset)?
-            else {
+            let Some((header, body)) = self.batch_at(&mut window, identity, offset)? else {
                 let torn = self.is_torn(&mut window, identity, offset, stop.is_some(), oldest)?;
                 return Ok(End {
                     offset,
@@ -262,16 +298,16 @@ impl Scan {
                     torn,
                 });
             };
-            let first = begin == SEGMENT_HEADER_BYTES as u64;
+            let first = offset == SEGMENT_HEADER_BYTES as u64;
             if header.opening != first {
                 let what = "the log's state is not where it should be";
-                return Err(Damage::new(&segment.path, begin, what).into());
+                return Err(Damage::new(&segment.path, offset, what).into());
             }
-            let end = begin + batch_bytes(body.len()) as u64;
-            newest = Some(if first { 0 } else { begin }..end);
+            let end = offset + batch_bytes(body.len()) as u64;
+            newest = Some(if first { 0 } else { offset }..end);
             let place = Place {
                 segment,
-                body: begin + BATCH_HEADER_BYTES as u64,
+                body: offset + BATCH_HEADER_BYTES as u64,
                 oldest,
             };
             self.replay(body, &place)?;
@@ -286,22 +322,6 @@ impl Scan {
             newest,
             torn: false,
         })
-    }
-
-    /// Returns the batch that continues the chain, and its offset. A batch begins at `end`; a marker begins at the next
-    /// sector.
-    fn next_batch(
-        &self,
-        window: &mut Window<'_>,
-        identity: u64,
-        end: u64,
-    ) -> Result<Option<(u64, BatchHeader, Bytes)>, OpenError> {
-        for begin in [end, end.next_multiple_of(SECTOR_BYTES)] {
-            if let Some((header, body)) = self.batch_at(window, identity, begin)? {
-                return Ok(Some((begin, header, body)));
-            }
-        }
-        Ok(None)
     }
 
     /// Returns the batch at `offset` if it is whole and continues the chain.

@@ -15,9 +15,6 @@ pub(crate) const SEGMENT_HEADER_BYTES: usize = 64;
 pub(crate) const BATCH_HEADER_BYTES: usize = 40;
 /// The alignment of batches in a segment. It makes the search for batches in a damaged segment quick.
 pub(crate) const ALIGNMENT: usize = 8;
-/// The size of a disk sector. Disks lose whole sectors, so a marker begins a new sector, apart from the batch that it
-/// confirms.
-pub(crate) const SECTOR_BYTES: u64 = 512;
 
 /// A segment's file.
 pub(crate) struct Segment {
@@ -45,6 +42,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) previous_end: u64,
     /// The end of the chain when the segment began.
     pub(crate) chain: Chain,
+    /// The length of the segment's file, which never changes once the segment is in use.
+    pub(crate) bytes: u64,
 }
 
 /// The header of a batch.
@@ -111,6 +110,7 @@ impl SegmentHeader {
         out.put_u64_le(self.previous_end);
         out.put_u64_le(self.chain.next);
         out.put_u32_le(self.chain.checksum);
+        out.put_u64_le(self.bytes);
         let checksum = crc32c::crc32c(&bytes[16..]);
         bytes[12..16].copy_from_slice(&checksum.to_le_bytes());
         bytes
@@ -130,6 +130,7 @@ impl SegmentHeader {
                 next: bytes.get_u64_le(),
                 checksum: bytes.get_u32_le(),
             },
+            bytes: bytes.get_u64_le(),
         };
         if checksum != sum || header.identity != identity {
             Beginning::NotBegun

@@ -7,3 +7,4 @@ mod faults;
 mod harness;
 mod snapshots;
 mod survivor;
+mod truncation;

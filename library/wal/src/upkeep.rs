@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use crate::disk::{Disk, DiskFile, DiskLock, is_full, is_out_of_files};
 use crate::error::AppendError;
 use crate::log_state::LogState;
-use crate::manifest::{Listed, Manifest};
+use crate::manifest::{Listed, LogOffset, Manifest};
 use crate::segment::{Segment, segment_path};
 use crate::{Appended, Options};
 
@@ -47,6 +47,8 @@ pub(crate) struct Index {
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
     /// The number and size of the segment that appends go to.
     pub(crate) active: (u64, u64),
+    /// The end of the newest synced batch.
+    pub(crate) synced: LogOffset,
 }
 
 /// The state that only the upkeep changes.
@@ -93,6 +95,14 @@ impl Upkeeper {
     pub fn run(&self) -> Result<Appended, AppendError> {
         self.shared.maintain()
     }
+
+    /// Does the same as [`Wal::checkpoint`](crate::Wal::checkpoint), while another thread appends.
+    ///
+    /// # Errors
+    /// See [`Wal::checkpoint`](crate::Wal::checkpoint).
+    pub fn checkpoint(&self) -> Result<(), AppendError> {
+        self.shared.checkpoint()
+    }
 }
 
 impl Shared {
@@ -134,6 +144,18 @@ impl Shared {
         // A full disk is reported by `low_space`.
         let _full = self.prepare(&mut upkeep, 0, true)?;
         Ok(self.appended())
+    }
+
+    pub(crate) fn checkpoint(&self) -> Result<(), AppendError> {
+        let mut upkeep = self.upkeep();
+        self.check_open()?;
+        let listed = upkeep.manifest.listed();
+        let synced = (self.index.read().unwrap_or_else(PoisonError::into_inner)).synced;
+        if synced == listed.synced {
+            return Ok(());
+        }
+        let changed = upkeep.manifest.change(Listed { synced, ..listed });
+        changed.map_err(|error| self.fail(upkeep.manifest.path().to_path_buf(), error))
     }
 
     /// Drops the segments at the front that hold no entry of the log any more. The first remaining segment begins with the
@@ -243,14 +265,12 @@ impl Shared {
             true => PrepareError::Full,
             false => failed(&self.dir, error),
         })?;
-        if is_new {
-            let list = Listed {
-                last: number,
-                ..listed
-            };
-            let change = upkeep.manifest.change(list);
-            change.map_err(|error| failed(upkeep.manifest.path(), error))?;
-        }
+        let change = upkeep.manifest.change(Listed {
+            last: number,
+            last_bytes: bytes,
+            ..listed
+        });
+        change.map_err(|error| failed(upkeep.manifest.path(), error))?;
         Ok(Segment {
             number,
             path,

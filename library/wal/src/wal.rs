@@ -8,17 +8,17 @@ use bytes::{BufMut, BytesMut};
 use little_raft_core::{Identity, Restored, Write};
 
 use crate::directory::{create, lock, make_durable};
-use crate::disk::Disk;
-use crate::error::{AppendError, Damage, OpenError};
+use crate::disk::{Disk, DiskFile};
+use crate::error::{AppendError, Damage, OpenError, ReadError};
 use crate::identity::{self, Bootstrap};
 use crate::log_state::{LogState, Run};
-use crate::manifest::Manifest;
+use crate::manifest::{LogOffset, Manifest};
 use crate::plan::Plan;
 use crate::reader::Reader;
 use crate::record::{encode_opening, encode_write, entry_is_sound};
-use crate::recovery::{Found, Torn, recover};
+use crate::recovery::{Found, Torn, check_length, recover};
 use crate::segment::{
-    ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, SECTOR_BYTES, SEGMENT_HEADER_BYTES, Segment,
+    ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, SEGMENT_HEADER_BYTES, Segment,
     SegmentHeader, segment_identity,
 };
 use crate::upkeep::{Index, Shared, Upkeep, Upkeeper};
@@ -27,8 +27,6 @@ use crate::upkeep::{Index, Shared, Upkeep, Upkeeper};
 const APPEND_BYTES_MAX: usize = 1 << 30;
 /// The largest buffer that is kept for the next append, in bytes. A larger one is freed.
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
-/// The size of a marker: a batch that has a header and no records.
-const MARKER_BYTES: u64 = BATCH_HEADER_BYTES as u64;
 
 /// The sizes that the log works with, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -98,8 +96,8 @@ pub struct Wal {
     chain: Chain,
     /// Whether the next batch must begin a new segment, because the bytes behind `end` are torn.
     must_roll: bool,
-    /// Whether the newest batch is a marker.
-    marked: bool,
+    /// The manifest's file and path, accessible without the lock that the upkeep thread may hold.
+    manifest: (Arc<dyn DiskFile>, PathBuf),
     /// The buffer that batches are encoded in. It is reused from append to append.
     buffer: BytesMut,
 }
@@ -202,7 +200,13 @@ impl Wal {
             log: found.log,
             segments: found.segments,
             active: (found.active.number, found.active.bytes),
+            synced: LogOffset {
+                segment: found.active.number,
+                offset: found.end,
+            },
         };
+        let manifest = &upkeep.manifest;
+        let manifest = (manifest.file().clone(), manifest.path().to_path_buf());
         let shared = Shared {
             disk,
             dir: dir.to_path_buf(),
@@ -219,7 +223,7 @@ impl Wal {
             end: found.end,
             chain: found.chain,
             must_roll: found.must_roll,
-            marked: false,
+            manifest,
             buffer: BytesMut::new(),
         }
     }
@@ -273,7 +277,6 @@ impl Wal {
             written => written?,
         };
         self.commit(writes, runs);
-        self.marked = false;
         Ok(self.shared.appended())
     }
 
@@ -288,28 +291,34 @@ impl Wal {
         };
         let runs = self.write_batch(&[&write], 0)?;
         self.commit(&[&write], runs);
-        self.marked = false;
         self.shared.maintain()?;
         Ok(true)
     }
 
-    /// Writes a marker behind the newest append. The marker proves that the append was flushed, so recovery can tell
-    /// damage to it from an unfinished write. Call this when the log has been idle for a moment. It does nothing if
-    /// nothing was appended since the last marker.
+    /// Records the end of the log in the manifest, so that crash recovery cannot mistake the loss
+    /// of earlier appends for a torn write. Call this about once a second, and before closing the
+    /// log. It does no I/O if nothing was appended since the last checkpoint.
     ///
     /// # Errors
-    /// As [`Wal::append`].
-    pub fn mark(&mut self) -> Result<(), AppendError> {
-        self.shared.check_open()?;
-        if self.marked {
-            return Ok(());
-        }
-        match self.write_batch(&[], 0) {
-            // A marker behind a torn tail needs a new segment. The next append, or the next call, tries again.
-            Err(AppendError::NoSpace { .. }) => {}
-            written => self.marked = written.map(|_| true)?,
-        }
-        Ok(())
+    /// [`AppendError::Failed`] and [`AppendError::Closed`].
+    pub fn checkpoint(&self) -> Result<(), AppendError> {
+        self.shared.checkpoint()
+    }
+
+    /// Checks that the manifest and the active segment are still in the log's directory. Writes to
+    /// a deleted file succeed, but a restart would not find them.
+    ///
+    /// # Errors
+    /// [`ReadError::Damaged`] if either file or the directory was deleted, renamed or replaced, or
+    /// the segment was truncated. Do not acknowledge further appends after that.
+    /// [`ReadError::Io`] if the check itself failed, which proves nothing about the files.
+    pub fn check_files(&self) -> Result<(), ReadError> {
+        let (manifest, path) = &self.manifest;
+        check_location(&**manifest, path)?;
+        let Segment { file, path, .. } = &*self.active;
+        check_location(&**file, path)?;
+        let length = file.length().map_err(|error| ReadError::io(path, error))?;
+        Ok(check_length(&self.active, length, self.active.bytes)?)
     }
 
     /// Drops segments that the log needs no more, and prepares the next segment if it is not ready. Call this soon after each
@@ -389,13 +398,7 @@ impl Wal {
         kept: u64,
     ) -> Result<Vec<Vec<Run>>, AppendError> {
         let mut runs = encode_batch(buffer, 0, None, writes);
-        let is_marker = writes.is_empty();
-        let begin = match is_marker {
-            true => self.end.next_multiple_of(SECTOR_BYTES),
-            false => self.end,
-        };
-        let end = begin + buffer.len().next_multiple_of(ALIGNMENT) as u64;
-        let needed = if is_marker { end } else { end_with_marker(end) };
+        let needed = self.end + buffer.len().next_multiple_of(ALIGNMENT) as u64;
         let body = if self.must_roll || needed > self.active.bytes {
             runs =
                 self.with_log(|log| encode_batch(buffer, SEGMENT_HEADER_BYTES, Some(log), writes));
@@ -404,7 +407,7 @@ impl Wal {
             if needed + kept > self.active.bytes {
                 self.next_segment(0)?;
             }
-            self.write_here(buffer, begin)?
+            self.write_here(buffer)?
         };
         for run in runs.iter_mut().flatten() {
             run.span.segment = self.active.number;
@@ -413,25 +416,25 @@ impl Wal {
         Ok(runs)
     }
 
-    /// Writes the batch at offset `begin`. Returns the offset of its body.
-    fn write_here(&mut self, buffer: &mut BytesMut, begin: u64) -> Result<u64, AppendError> {
+    /// Writes the batch at the end of the active segment. Returns the offset of its body.
+    fn write_here(&mut self, buffer: &mut BytesMut) -> Result<u64, AppendError> {
         let identity = segment_identity(self.shared.directory_id, self.active.number);
         let checksum = BatchHeader::write(buffer, identity, self.chain, false);
-        let active = self.active.clone();
-        self.write_flushed(&active, buffer, begin)?;
-        Ok(self.advance(begin, buffer.len(), checksum))
+        self.write_flushed(&self.active, buffer, self.end)?;
+        Ok(self.advance(self.end, buffer.len(), checksum))
     }
 
     /// Begins the next segment with this batch. The segment's header, the opening record and the writes are still one
     /// write and one flush.
     fn write_next_segment(&mut self, buffer: &mut BytesMut, kept: u64) -> Result<u64, AppendError> {
-        let need = end_with_marker(buffer.len() as u64) + kept;
+        let need = buffer.len().next_multiple_of(ALIGNMENT) as u64 + kept;
         let next = self.next_segment(need)?;
         let identity = segment_identity(self.shared.directory_id, next.number);
         let header = SegmentHeader {
             identity,
             previous_end: self.end,
             chain: self.chain,
+            bytes: next.bytes,
         };
         buffer[..SEGMENT_HEADER_BYTES].copy_from_slice(&header.to_bytes());
         let batch = &mut buffer[SEGMENT_HEADER_BYTES..];
@@ -491,6 +494,10 @@ impl Wal {
     fn commit(&self, writes: &[&Write], runs: Vec<Vec<Run>>) {
         let index = self.shared.index.write();
         let mut index = index.unwrap_or_else(PoisonError::into_inner);
+        index.synced = LogOffset {
+            segment: self.active.number,
+            offset: self.end,
+        };
         for (write, runs) in writes.iter().zip(runs) {
             index.log.apply(
                 write.hard_state,
@@ -511,9 +518,15 @@ impl Drop for Wal {
     }
 }
 
-/// Returns the end of a marker that follows a batch which ends at `end`. Every append leaves room for this marker.
-fn end_with_marker(end: u64) -> u64 {
-    end.next_multiple_of(SECTOR_BYTES) + MARKER_BYTES
+fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
+    if !file
+        .is_at(path)
+        .map_err(|error| ReadError::io(path, error))?
+    {
+        let what = "the file or its directory was deleted, renamed or replaced while in use";
+        return Err(Damage::new(path, 0, what).into());
+    }
+    Ok(())
 }
 
 /// Encodes a batch. Leaves room in front for the batch's header, and `lead` bytes before that.

@@ -5,6 +5,8 @@ mod memory_storage;
 #[cfg(feature = "net")]
 mod tcp;
 #[cfg(feature = "wal")]
+mod upkeep;
+#[cfg(feature = "wal")]
 mod wal;
 
 #[cfg(feature = "tls")]
@@ -16,6 +18,5 @@ pub use memory_cluster::{MemoryCluster, MemoryLink};
 pub use memory_storage::MemoryStorage;
 #[cfg(feature = "net")]
 pub use tcp::{TcpCluster, who_listens};
-#[cfg(feature = "wal")]
 #[cfg(feature = "wal")]
 pub use wal::WalStorage;

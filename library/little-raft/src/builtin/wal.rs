@@ -3,15 +3,14 @@
 use std::io::{self, Write as IoWrite};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
-use std::thread::{self, JoinHandle};
 
 use little_raft_core::{Base, Entry, Identity, Membership, Position, Restored, Write};
 use little_raft_wal::{
     AppendError, Damage, Disk, OpenError, Options, ReadError, Reader, RealDisk, SnapshotError,
-    SnapshotStore, SnapshotWriter, Upkeeper, Wal,
+    SnapshotStore, SnapshotWriter, Wal,
 };
 
+use super::upkeep::Upkeep;
 use crate::error::StorageError;
 use crate::storage::{
     Arriving, Bootstrap, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space,
@@ -33,13 +32,16 @@ pub struct WalStorage {
 }
 
 struct Open {
+    /// Declared before `wal`, so that a pending checkpoint completes before the log is closed.
+    upkeep: Upkeep,
     wal: Wal,
     snapshots: SnapshotStore,
     /// The newest snapshot's damage, if no whole snapshot reaches the log.
     damage: Option<Damage>,
-    upkeep: Upkeep,
     since_upkeep: usize,
     low: bool,
+    /// Whether the last check of the log's files failed with an I/O error.
+    check_failed: bool,
 }
 
 impl WalStorage {
@@ -107,6 +109,7 @@ impl Storage for WalStorage {
             damage,
             since_upkeep: 0,
             low: false,
+            check_failed: false,
         });
         Ok(Opened {
             identity: recovered.identity,
@@ -134,16 +137,25 @@ impl Storage for WalStorage {
         let drops_head = writes.iter().any(|write| write.base.is_some());
         if drops_head || open.since_upkeep >= UPKEEP_BYTES {
             open.since_upkeep = 0;
-            open.upkeep.poke();
+            open.upkeep.run();
         }
         Ok(Space { low: open.low })
     }
 
-    fn idle(&mut self) -> Result<(), StorageError> {
+    fn maintain(&mut self) -> Result<(), StorageError> {
         let open = self.opened();
-        open.wal.mark()?;
-        // Not here: it may write a whole segment, and what is proposed meanwhile would wait.
-        open.upkeep.poke();
+        let checked = open.wal.check_files();
+        let failed_before = std::mem::replace(&mut open.check_failed, checked.is_err());
+        match checked {
+            Err(ReadError::Damaged(damage)) => {
+                return Err(StorageError::Damaged(damage.to_string().into()));
+            }
+            Err(error) if !failed_before => tracing::warn!(%error, "cannot check the log's files"),
+            _ => {}
+        }
+        open.upkeep.run_with_checkpoint();
+        // An empty append reports an earlier failure of the upkeep, without any I/O.
+        open.wal.append(&[])?;
         Ok(())
     }
 
@@ -269,62 +281,6 @@ impl SnapshotSink for WalSink {
 
     fn discard(self: Box<Self>) {
         self.0.discard();
-    }
-}
-
-/// Prepares the next segment, off the append path if there is a thread for it.
-enum Upkeep {
-    Inline(Upkeeper),
-    Thread(Option<SyncSender<()>>, Option<JoinHandle<()>>),
-}
-
-impl Upkeep {
-    fn new(upkeeper: Upkeeper, has_thread: bool) -> io::Result<Self> {
-        if !has_thread {
-            return Ok(Self::Inline(upkeeper));
-        }
-        let (pokes, poked) = sync_channel(1);
-        let thread = thread::Builder::new()
-            .name("raft-log-upkeep".into())
-            .spawn(move || {
-                while poked.recv().is_ok() {
-                    keep_up(&upkeeper);
-                }
-            })?;
-        Ok(Self::Thread(Some(pokes), Some(thread)))
-    }
-
-    fn poke(&self) {
-        match self {
-            Self::Inline(upkeeper) => keep_up(upkeeper),
-            Self::Thread(pokes, _) => match pokes.as_ref().map(|pokes| pokes.try_send(())) {
-                // It has been told already, or will be missed at the next append.
-                None
-                | Some(Ok(()) | Err(TrySendError::Full(()) | TrySendError::Disconnected(()))) => {}
-            },
-        }
-    }
-}
-
-fn keep_up(upkeeper: &Upkeeper) {
-    match upkeeper.run() {
-        // It was closed in order, or whoever closed it has said why.
-        Ok(_) | Err(AppendError::Closed { .. }) => {}
-        // The next append reports it too, and it ends the replica there.
-        Err(error) => tracing::error!(%error, "the log's upkeep failed"),
-    }
-}
-
-impl Drop for Upkeep {
-    fn drop(&mut self) {
-        if let Self::Thread(pokes, thread) = self {
-            // Without a sender, it ends.
-            *pokes = None;
-            if let Some(thread) = thread.take() {
-                // Its body does not panic; if it did, the log is being closed anyway.
-                let _ = thread.join();
-            }
-        }
     }
 }
 

@@ -84,12 +84,12 @@ impl LogWriter {
         }
     }
 
-    /// Nothing was written for a while.
+    /// Runs the storage's periodic work.
     ///
     /// # Errors
     /// As [`run`](Self::run).
-    pub fn idle(&mut self) -> Result<(), StorageError> {
-        self.storage.idle()
+    pub fn maintain(&mut self) -> Result<(), StorageError> {
+        self.storage.maintain()
     }
 
     fn report(&mut self, flushed: Option<u64>, low: bool) -> LogOutcome {

@@ -23,8 +23,8 @@ use crate::storage::{self, SnapshotFiles};
 
 /// How long to wait before a full storage is tried again.
 const RETRY_FULL: Duration = Duration::from_millis(200);
-/// After how long without a write the storage is told that it is idle.
-const IDLE: Duration = Duration::from_secs(1);
+/// The interval between two calls of [`Storage::maintain`](crate::Storage::maintain).
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time without a piece after which a snapshot counts as abandoned. Its sender gives up earlier.
 const ABANDONED: Duration = Duration::from_secs(120);
 
@@ -34,11 +34,20 @@ pub(super) fn write_log<M: StateMachine>(
     mut log: LogWriter,
     cluster: &SharedCluster,
 ) -> Result<(), StopReason> {
-    let mut timeout = Duration::MAX;
-    while let Some(writes) = runtime.log.take(timeout) {
-        if writes.is_empty() && timeout == IDLE {
-            log.idle()?;
-            timeout = Duration::MAX;
+    let (mut maintained, mut is_full) = (Instant::now(), false);
+    loop {
+        if maintained.elapsed() >= MAINTENANCE_INTERVAL {
+            log.maintain()?;
+            maintained = Instant::now();
+        }
+        let timeout = match is_full {
+            true => RETRY_FULL,
+            false => MAINTENANCE_INTERVAL.saturating_sub(maintained.elapsed()),
+        };
+        let Some(writes) = runtime.log.take(timeout) else {
+            break;
+        };
+        if writes.is_empty() && !is_full {
             continue;
         }
         // Rule 2: a failed write or flush ends this thread, and so the replica (`Runtime::fail`). Only a write that was not
@@ -53,11 +62,11 @@ pub(super) fn write_log<M: StateMachine>(
             runtime.status.flushed(time);
             runtime.observer.tell(&Event::Flushed(time));
         }
-        timeout = if outcome.retry { RETRY_FULL } else { IDLE };
+        is_full = outcome.retry;
         outcome.tell(|input| runtime.inbox.push(EngineInput::Raft(input)));
     }
     log.run(runtime.log.drain())?;
-    Ok(())
+    Ok(log.maintain()?)
 }
 
 /// Reads old entries for followers that lag, and stores the snapshot that arrives when this replica lags.

@@ -9,10 +9,11 @@ use little_raft_core::{Restored, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;
-use crate::segment::SECTOR_BYTES;
 use crate::{OpenError, Wal};
 
-fn history() -> Vec<Write> {
+const SECTOR_BYTES: usize = 512;
+
+pub(super) fn history() -> Vec<Write> {
     vec![
         write(1, 3, 1),
         write(4, 2, 1),
@@ -122,7 +123,7 @@ fn p60_failure_of_every_operation_loses_nothing_acknowledged() {
     }
 }
 
-fn files(disk: &TestDisk) -> Vec<PathBuf> {
+pub(super) fn files(disk: &TestDisk) -> Vec<PathBuf> {
     let paths = disk.paths().into_iter();
     paths.filter(|path| !path.ends_with("lock")).collect()
 }
@@ -161,7 +162,7 @@ fn rot(
     refused
 }
 
-fn finished(writes: &[Write]) -> (Arc<TestDisk>, Wal) {
+pub(super) fn finished(writes: &[Write]) -> (Arc<TestDisk>, Wal) {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     for write in writes {
@@ -174,36 +175,35 @@ fn finished(writes: &[Write]) -> (Arc<TestDisk>, Wal) {
 const BYTE: (usize, fn(&mut u8)) = (1, |byte| *byte ^= 0x55);
 
 #[test]
-fn p47_rot_of_any_byte_is_refused_or_harmless_once_marked() {
+fn p47_rot_of_any_byte_is_refused_or_harmless_after_a_checkpoint() {
     let writes = history();
-    let (disk, mut wal) = finished(&writes);
-    wal.mark().expect("marks");
+    let (disk, wal) = finished(&writes);
+    wal.checkpoint().expect("checkpoints");
     drop(wal);
     let refused = rot(&disk.after_power_cut(), BYTE, &model(&writes), None);
     assert!(refused > 400, "only {refused} places count");
 }
 
-/// This includes the sector of the newest append, because its marker is in the next sector.
+/// This includes the sector of the newest append.
 #[test]
-fn p47_loss_of_any_sector_is_refused_or_harmless_once_marked() {
+fn p47_loss_of_any_sector_is_refused_or_harmless_after_a_checkpoint() {
     let garbage: fn(&mut u8) = |byte| *byte ^= 0x55;
     for damage in [garbage, |byte| *byte = 0] {
         for count in 1..=history().len() {
             let writes = &history()[..count];
-            let (disk, mut wal) = finished(writes);
-            wal.mark().expect("marks");
+            let (disk, wal) = finished(writes);
+            wal.checkpoint().expect("checkpoints");
             drop(wal);
-            let sector = (SECTOR_BYTES as usize, damage);
+            let sector = (SECTOR_BYTES, damage);
             let refused = rot(&disk.after_power_cut(), sector, &model(writes), None);
             assert!(refused > 1, "only {refused} places count");
         }
     }
 }
 
-/// Nothing is written behind the unfinished write that a crash has left. The next segment proves that the older batches
-/// were flushed.
+/// The checkpoint after a restart covers the batches that were written before the crash.
 #[test]
-fn p47_loss_of_any_sector_before_a_torn_tail_is_refused_or_harmless_once_marked() {
+fn p47_loss_of_any_sector_before_a_torn_tail_is_refused_or_harmless_after_a_checkpoint() {
     let writes = [write(1, 3, 1), write(4, 3, 1)];
     let (disk, mut wal) = finished(&writes);
     disk.cut_power_after(100);
@@ -211,16 +211,16 @@ fn p47_loss_of_any_sector_before_a_torn_tail_is_refused_or_harmless_once_marked(
         .expect_err("the power is gone");
     drop(wal);
     let disk = disk.after_kill();
-    let (mut wal, recovered) = open(&disk).expect("opens");
+    let (wal, recovered) = open(&disk).expect("opens");
     assert!(recovered.torn.is_some());
-    wal.mark().expect("marks");
+    wal.checkpoint().expect("checkpoints");
     drop(wal);
-    let sector: (usize, fn(&mut u8)) = (SECTOR_BYTES as usize, |byte| *byte = 0);
+    let sector: (usize, fn(&mut u8)) = (SECTOR_BYTES, |byte| *byte = 0);
     rot(&disk.after_power_cut(), sector, &model(&writes), None);
 }
 
 #[test]
-fn rot_of_any_byte_before_the_marker_can_cost_only_the_newest_append() {
+fn rot_of_any_byte_before_a_checkpoint_can_cost_only_the_newest_append() {
     let writes = history();
     let (disk, wal) = finished(&writes);
     drop(wal);
@@ -235,8 +235,8 @@ fn rot_of_any_byte_before_the_marker_can_cost_only_the_newest_append() {
 
 #[test]
 fn a_missing_file_is_reported_as_damage() {
-    let (disk, mut wal) = finished(&history());
-    wal.mark().expect("marks");
+    let (disk, wal) = finished(&history());
+    wal.checkpoint().expect("checkpoints");
     drop(wal);
     for path in files(&disk) {
         if path.extension().is_some_and(|kind| kind == "recycled") {

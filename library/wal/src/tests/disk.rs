@@ -88,6 +88,8 @@ struct State {
     room: Option<u64>,
     /// The number of files that may still be opened.
     openings: Option<usize>,
+    /// A file whose reads fail.
+    unreadable: Option<PathBuf>,
     dead: bool,
 }
 
@@ -156,6 +158,10 @@ impl TestDisk {
     pub(super) fn fail_op(&self, number: usize, kind: io::ErrorKind) {
         let mut state = self.state();
         state.fault = Some((state.ops.len() + number, kind));
+    }
+
+    pub(super) fn fail_reads(&self, path: &Path) {
+        self.state().unreadable = Some(path.to_path_buf());
     }
 
     pub(super) fn set_room(&self, bytes: Option<u64>) {
@@ -369,6 +375,9 @@ impl DiskFile for TestFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let state = self.disk.state();
+        if state.unreadable.as_ref() == Some(&self.path) {
+            return Err(Errno::IO.into());
+        }
         let live = &state.contents[self.id].live;
         let from = (offset as usize).min(live.len());
         let count = buffer.len().min(live.len() - from);
@@ -395,5 +404,9 @@ impl DiskFile for TestFile {
 
     fn length(&self) -> io::Result<u64> {
         Ok(self.disk.state().contents[self.id].live.len() as u64)
+    }
+
+    fn is_at(&self, path: &Path) -> io::Result<bool> {
+        Ok(self.disk.state().live.get(path) == Some(&self.id))
     }
 }

@@ -47,7 +47,7 @@ fn p46_failed_flush_and_failed_write_close_the_log_for_good() {
             let error = wal.append(&[&next]).expect_err("stays closed");
             assert!(matches!(error, AppendError::Closed { .. }), "{error}");
         }
-        assert!(matches!(wal.mark(), Err(AppendError::Closed { .. })));
+        assert!(matches!(wal.checkpoint(), Err(AppendError::Closed { .. })));
         assert!(matches!(wal.maintenance(), Err(AppendError::Closed { .. })));
         assert_eq!(
             disk.take_ops(),
@@ -264,11 +264,11 @@ fn the_vote_and_the_base_survive_the_dropping_of_the_head() {
     wal.append(&[&write(60, 3, 42)])
         .expect_err("the power is gone");
     drop(wal);
-    // Behind a torn write, the next batch begins a segment. Here that is a marker, which says nothing itself.
+    // Behind a torn write, the next batch begins a segment. Here that batch has no entries.
     let image = disk.after_kill();
     let (mut wal, recovered) = open(&image).expect("opens");
     assert!(recovered.torn.is_some());
-    wal.mark().expect("marks");
+    wal.append(&[&vote]).expect("appends");
     wal.maintenance().expect("upkeep");
     drop(wal);
     let logs = image.paths().into_iter();

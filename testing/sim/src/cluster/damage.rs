@@ -16,10 +16,21 @@ pub(super) enum Damage {
     Garbage,
     /// A file is gone.
     Gone,
+    /// A file is truncated.
+    Truncated,
+    /// A file is zeroed from some offset to its end.
+    ZeroedTail,
 }
 
 impl Damage {
-    pub(super) const ALL: [Self; 4] = [Self::Bit, Self::Zeros, Self::Garbage, Self::Gone];
+    pub(super) const ALL: [Self; 6] = [
+        Self::Bit,
+        Self::Zeros,
+        Self::Garbage,
+        Self::Gone,
+        Self::Truncated,
+        Self::ZeroedTail,
+    ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -27,6 +38,8 @@ impl Damage {
             Self::Zeros => "a sector became zeros",
             Self::Garbage => "a sector became garbage",
             Self::Gone => "a file was lost",
+            Self::Truncated => "a file was truncated",
+            Self::ZeroedTail => "the tail of a file was zeroed",
         }
     }
 
@@ -43,9 +56,12 @@ impl Damage {
             match self {
                 Self::Bit => bytes[at] ^= 1 << random.below(8),
                 Self::Zeros => bytes[begin..end].fill(0),
+                Self::Truncated => bytes.truncate(at),
+                Self::ZeroedTail => bytes[at..].fill(0),
                 _ => bytes[begin..end].fill_with(|| random.next() as u8),
             }
-            Some(if self == Self::Bit { at } else { begin })
+            let is_sector = matches!(self, Self::Zeros | Self::Garbage);
+            Some(if is_sector { begin } else { at })
         })
     }
 }

@@ -466,4 +466,8 @@ impl DiskFile for SimFile {
     fn length(&self) -> io::Result<u64> {
         Ok(self.disk.state().files[self.id].bytes.len() as u64)
     }
+
+    fn is_at(&self, path: &Path) -> io::Result<bool> {
+        Ok(self.disk.state().live.get(path) == Some(&self.id))
+    }
 }

@@ -114,7 +114,8 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
         seat.is_gone = false;
     }
 
-    /// Damages data that was stored long ago. Damage to the newest write can't be told from an unfinished write.
+    /// Corrupts a file right after a checkpoint, because the loss of later writes can be
+    /// indistinguishable from a torn write.
     pub(super) fn rot(&mut self, id: u64) {
         if self.damage_during_repair(id) {
             return;

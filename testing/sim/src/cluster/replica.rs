@@ -457,7 +457,7 @@ impl<M: StateMachine> Replica<M> {
         self.is_full = outcome.retry;
         outcome.tell(|input| self.give(EngineInput::Raft(input)));
         if random.chance(50) {
-            self.log.idle().map_err(|error| error.to_string())?;
+            self.log.maintain().map_err(|error| error.to_string())?;
         }
         Ok(Came {
             messages: Vec::from_iter(outcome.acknowledgement.map(|reply| *reply)),
@@ -520,15 +520,15 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
-    /// Marks the end of the log as durable.
+    /// Records the end of the log in the manifest, as the runtime does once a second.
     pub(super) fn rest(&mut self) -> Result<(), String> {
-        self.log.idle().map_err(|error| error.to_string())
+        self.log.maintain().map_err(|error| error.to_string())
     }
 
     /// Stops in order, as the library does. All writes are stored, all committed entries are applied, and all waiting
     /// users get an answer.
     pub(super) fn stop(mut self) -> Result<(), String> {
-        let written = self.log.run(self.writes);
+        let written = self.log.run(self.writes).and_then(|_| self.log.maintain());
         written.map_err(|error| error.to_string())?;
         let finished = self.applier.finish(self.to_apply);
         finished.map_err(|error| error.to_string())?;

@@ -208,8 +208,8 @@ impl<S: Storage> Storage for Watched<S> {
         Ok(space)
     }
 
-    fn idle(&mut self) -> Result<(), StorageError> {
-        self.storage.idle()
+    fn maintain(&mut self) -> Result<(), StorageError> {
+        self.storage.maintain()
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {
