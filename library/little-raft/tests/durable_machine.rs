@@ -4,10 +4,14 @@
 
 mod common;
 
+use std::path::Path;
+use std::process::Command;
+
 use common::durable::{Counter, Disk};
 use common::{Bound, Dir, outcome, stop, timing, until};
 use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::{MemoryStorage, WalStorage};
+use little_raft::error::{StartError, StorageError};
 use little_raft::status::State;
 use little_raft::storage::Bootstrap;
 use little_raft::{Replica, ReplicaId, Storage};
@@ -144,4 +148,35 @@ fn a_durable_machine_keeps_no_more_bytes_of_the_log_than_asked_for() {
     });
     let tail = log.entries(last - 9, last, usize::MAX);
     assert_eq!(tail.expect("a tail is left").len(), 10);
+}
+
+#[test]
+fn state_ahead_of_its_own_log_is_corruption() {
+    let (_bound, dir, disk) = (Bound::new(), Dir::new("durable-ahead"), Disk::default());
+    let (log, old_log) = (dir.0.join("log"), dir.0.join("old"));
+    let start = |log: &Path| {
+        Replica::<Counter>::builder(1)
+            .members([(1, "")])
+            .timing(timing())
+            .storage(WalStorage::new(log))
+            .cluster(MemoryCluster::new().link(1))
+            .start(Counter::open(&disk))
+    };
+    let add_one = |total| {
+        let replica = start(&log).expect("starts");
+        assert_eq!(outcome(replica.propose("+1")), Ok(total));
+        stop([replica]);
+    };
+    add_one(1);
+    let copied = Command::new("cp").arg("-a").args([&log, &old_log]).status();
+    assert!(copied.expect("copies").success());
+    add_one(2);
+
+    let error = start(&old_log).map(drop).expect_err("the log is too short");
+    assert!(
+        matches!(error, StartError::Storage(StorageError::Damaged(_))),
+        "{error}"
+    );
+    // A repair replaces the log with an empty one, and keeps the state.
+    stop([start(&dir.0.join("new")).expect("starts")]);
 }

@@ -3,22 +3,24 @@
 
 mod common;
 
-use std::fs;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use std::{fs, io};
 
 use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
 use little_raft::error::{StartError, StopReason, StorageError};
 use little_raft::event::Event;
 use little_raft::heal::{Damage, HealError, Healing};
 use little_raft::members::Role;
+use little_raft::recovery::inspect_group;
 use little_raft::{Builder, MemberChange, Replica};
 
 /// The first command. Its bytes are found in the log by this text.
 const FIRST: &str = "the first command";
+const FIRST_SEGMENT: &str = "0000000000000001.log";
 
 struct Group {
     replicas: Vec<Option<Replica<Journal>>>,
@@ -131,7 +133,8 @@ impl Group {
             let mut members = status.members.iter();
             let all_vote =
                 members.all(|it| it.role == Some(Role::Voter) && it.directory_id.is_some());
-            let has_mark = self.dir.0.join(format!("{id}.member")).exists();
+            let is_alone = status.members.len() == 1;
+            let has_mark = is_alone || self.dir.0.join(format!("{id}.member")).exists();
             (all_vote && has_mark && status.repair.is_none_or(|it| it.ended.is_some()))
                 .then_some(())
         });
@@ -163,8 +166,6 @@ fn is_damage(started: Result<Replica<Journal>, StartError>) -> bool {
 #[test]
 fn a_member_with_a_damaged_log_heals_at_its_start() {
     let mut group = Group::new("heal-log");
-    // A later write proves that the first command was flushed. Else its damage looks like an unfinished write.
-    group.propose(3, "the third");
     group.stop(3);
     group.damage(3);
     group.start(3);
@@ -490,4 +491,81 @@ fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
         "{started:?}"
     );
     assert!(group.data(3).join("manifest").exists());
+}
+
+#[test]
+fn zeroed_log_tail_is_detected_after_a_clean_stop() {
+    let mut group = Group::with("heal-zeroed", 1, |it| it);
+    group.stop(1);
+    zero_from_first_command(&group.data(1).join(FIRST_SEGMENT));
+    assert!(is_damage(group.try_to_start(1)));
+}
+
+/// The copy is what a crash would leave behind. The log is never idle.
+#[test]
+fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
+    let group = Group::with("heal-zeroed-busy", 1, |it| it);
+    until("a checkpoint covers the first command", || {
+        group.propose(1, "one more");
+        let copy = Dir::new("heal-zeroed-copy");
+        fs::create_dir(&copy.0).expect("creates");
+        let copy_file = |name: &str| fs::copy(group.data(1).join(name), copy.0.join(name));
+        // The manifest is copied first, so that the segments are at least as new.
+        for name in ["manifest", "identity", FIRST_SEGMENT] {
+            copy_file(name).expect("copies");
+        }
+        let _may_not_exist_yet = copy_file("0000000000000002.log");
+        zero_from_first_command(&copy.0.join(FIRST_SEGMENT));
+        let error = inspect_group(&copy.0).err()?;
+        error.to_string().contains("synced up to").then_some(())
+    });
+}
+
+fn zero_from_first_command(path: &Path) {
+    let mut bytes = fs::read(path).expect("reads");
+    let mut windows = bytes.windows(FIRST.len());
+    let at = windows.position(|it| it == FIRST.as_bytes());
+    bytes[at.expect("it has the command")..].fill(0);
+    fs::write(path, bytes).expect("writes");
+}
+
+#[test]
+fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
+    let faults: [fn(&Path, &Path) -> io::Result<()>; 3] = [
+        |data, away| fs::rename(data, away).and_then(|()| fs::remove_dir_all(away)),
+        |data, away| fs::rename(data, away),
+        |link, copy| {
+            Command::new("cp").arg("-aL").args([link, copy]).status()?;
+            // Renaming a symbolic link replaces the directory atomically.
+            symlink(copy, link.with_extension("new"))?;
+            fs::rename(link.with_extension("new"), link)
+        },
+    ];
+    let (_bound, dir) = (Bound::new(), Dir::new("heal-lost-directory"));
+    fs::create_dir(&dir.0).expect("creates");
+    fs::create_dir(dir.0.join("target")).expect("creates");
+    symlink("target", dir.0.join("2")).expect("links");
+    for (number, fault) in faults.into_iter().enumerate() {
+        let data = dir.0.join(number.to_string());
+        let builder = Replica::builder(1).members(members(1)).timing(timing());
+        let replica = builder.data_dir(&data).start(Journal::default());
+        let replica = replica.expect("starts");
+        assert_eq!(outcome(replica.propose(FIRST)), Ok(1));
+        fault(&data, &data.with_extension("other")).expect("injects the fault");
+        let reason = until("the replica stops", || replica.stopped());
+        assert!(matches!(reason, StopReason::Damaged(_)), "{reason}");
+        stop([replica]);
+    }
+}
+
+#[test]
+fn unreadable_member_file_is_not_treated_as_missing() {
+    let dir = Dir::new("heal-unreadable");
+    // Reading a directory fails for every user, including root.
+    fs::create_dir_all(dir.0.join("data.member")).expect("creates");
+    let found = Healing::new(dir.0.join("data")).former_member();
+    assert!(
+        matches!(found, Err(HealError::Unreadable { .. })),
+        "{found:?}"
+    );
 }

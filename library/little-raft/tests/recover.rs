@@ -380,3 +380,19 @@ fn what_cant_be_recovered_is_named_with_the_reason() {
     let said = refusal(&dir(&at, 3));
     assert!(said.contains(" is damaged at byte "), "{said}");
 }
+
+#[test]
+fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
+    let (_bound, at, everybody) = (Bound::new(), Dir::new("recover-state-ahead"), members(3));
+    let group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    assert_eq!(outcome(group[2].propose("first")), Ok(1));
+    outcome(group[2].take_snapshot()).expect("takes a snapshot");
+    stop(group);
+    let last = inspect_group(dir(&at, 3)).expect("inspects").last;
+    let ahead = accept().machine_at(Position::new(last.index + 1, last.term));
+    let error = recover_group(dir(&at, 3), &ahead).expect_err("is rejected");
+    assert!(
+        matches!(error, RecoverError::OtherMachine { .. }),
+        "{error}"
+    );
+}

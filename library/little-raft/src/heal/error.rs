@@ -59,6 +59,14 @@ pub enum HealError {
     /// The data directory can't be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The member file exists but cannot be read.
+    #[error("cannot read the member file {}: {source}", path.display())]
+    Unreadable {
+        /// The file.
+        path: PathBuf,
+        /// The error of the operating system.
+        source: io::Error,
+    },
     /// A file can't be moved aside.
     #[error("{} can't be moved aside: {source}", path.display())]
     NotMoved {

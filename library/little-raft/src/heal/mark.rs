@@ -79,14 +79,28 @@ impl Mark {
 }
 
 impl Healing {
-    /// Returns the mark. A damaged copy counts as none.
-    pub(crate) fn mark(&self) -> Option<Mark> {
-        read(&self.mark_within()).or_else(|| read(&self.mark_beside()?))
+    /// Returns the mark. A corrupt copy counts as missing.
+    ///
+    /// # Errors
+    /// If no copy was read and one of them failed with an I/O error. Treating that as a missing
+    /// mark could let a member that lost its disk bootstrap a second cluster.
+    pub(crate) fn mark(&self) -> Result<Option<Mark>, HealError> {
+        let mut outcome = Ok(None);
+        for path in [self.mark_within()].into_iter().chain(self.mark_beside()) {
+            match read(&path) {
+                Ok(Some(mark)) => return Ok(Some(mark)),
+                Err(source) if path.exists() => {
+                    outcome = Err(HealError::Unreadable { path, source });
+                }
+                _ => {}
+            }
+        }
+        outcome
     }
 
     /// Returns the mark, if its group had other members.
     pub(crate) fn former_mark(&self) -> Result<Option<Mark>, HealError> {
-        let mark = self.mark().filter(|mark| mark.others().next().is_some());
+        let mark = self.mark()?.filter(|mark| mark.others().next().is_some());
         // A directory with its own copy was moved to another place on purpose.
         let was_mounted = mark.as_ref().is_some_and(|mark| mark.is_mounted);
         if was_mounted && !self.is_mounted() && !self.mark_within().exists() {
@@ -109,7 +123,7 @@ impl Healing {
             Some(_) => paths.extend(self.mark_beside()),
             None => self.remove_mark_beside(),
         }
-        paths.retain(|path| read(path).as_ref() != Some(mark));
+        paths.retain(|path| read(path).ok().flatten().as_ref() != Some(mark));
         let failed = paths.iter().filter_map(|path| {
             let (error, path) = (write(path, mark).err()?, path.display());
             Some(format!(
@@ -158,10 +172,13 @@ pub(crate) fn now() -> Duration {
     since.unwrap_or_default()
 }
 
-fn read(path: &Path) -> Option<Mark> {
+fn read(path: &Path) -> io::Result<Option<Mark>> {
     let mut bytes = Vec::new();
-    let mut file = File::open(path).ok()?.take(BYTES_MAX);
-    file.read_to_end(&mut bytes).ok()?;
+    File::open(path)?.take(BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(parse(&bytes))
+}
+
+fn parse(bytes: &[u8]) -> Option<Mark> {
     let (checksum, content) = bytes.strip_prefix(HEAD)?.split_first_chunk()?;
     let is_whole = u32::from_le_bytes(*checksum) == crc32c::crc32c(content);
     Mark::from_bytes(Bytes::copy_from_slice(content))

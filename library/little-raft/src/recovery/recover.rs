@@ -313,12 +313,13 @@ impl Found {
     fn check_machine(&self, recovery: &Recovery) -> Result<(), RecoverError> {
         let begins_at = self.restored.base.position;
         let is_in_log = |at: Position| has(&self.restored, at) || self.survivor.last == at;
-        let has_snapshot = self
-            .survivor
-            .snapshot
-            .is_some_and(|at| at.index >= begins_at.index);
+        // A start replaces the state only by a snapshot that is newer.
+        let is_replaced = |at: Position| {
+            let snapshot = self.survivor.snapshot;
+            snapshot.is_some_and(|it| it.index >= begins_at.index && it.index > at.index)
+        };
         match recovery.machine_at {
-            Some(at) if !is_in_log(at) && !has_snapshot => Err(RecoverError::OtherMachine {
+            Some(at) if !is_in_log(at) && !is_replaced(at) => Err(RecoverError::OtherMachine {
                 machine_at: at,
                 begins_at,
                 last: self.survivor.last,

@@ -59,7 +59,10 @@ impl Scrub {
         for older in positions {
             if let Err(damage) = self.read_snapshot(runtime, older) {
                 runtime.observer.warn(damage.to_string());
-                self.snapshots.remove_to(older.index).map_err(|_| damage)?;
+                if let Err(error) = self.snapshots.remove_to(older.index) {
+                    let text = format!("cannot delete a corrupt older snapshot: {error}");
+                    runtime.observer.warn(text);
+                }
             }
         }
         Ok(())
@@ -129,7 +132,11 @@ impl Scrub {
     ) -> Result<(), StopReason> {
         runtime.observer.warn(damage.to_string());
         let is_spared = |mark| self.healing.can_be_spared(&mark);
-        while !self.healing.mark().is_some_and(is_spared) {
+        while !self
+            .healing
+            .mark()
+            .is_ok_and(|it| it.is_some_and(is_spared))
+        {
             if runtime.scrub.take(SPARE_INTERVAL).is_none() {
                 return Ok(());
             }

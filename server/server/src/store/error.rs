@@ -162,19 +162,22 @@ impl StoreError {
             redb::Error::DatabaseAlreadyOpen => return Self::InUse { path },
             // redb reports a file that isn't a database, or was cut, as an error of this kind.
             redb::Error::Io(error) if is_about_content(&error) => error.to_string(),
-            redb::Error::Io(_)
-            | redb::Error::Backend(_)
-            | redb::Error::PreviousIo
-            | redb::Error::DatabaseClosed => {
+            redb::Error::Corrupted(what) => what,
+            // The store creates its tables with the file, and never changes their types.
+            redb::Error::TableDoesNotExist(_)
+            | redb::Error::TableTypeMismatch { .. }
+            | redb::Error::TableIsMultimap(_)
+            | redb::Error::TypeDefinitionChanged { .. }
+            | redb::Error::UpgradeRequired(_) => error.to_string(),
+            // Corruption makes the member discard its store, so unknown errors do not count as such.
+            error => {
+                let source = Arc::new(error);
                 return Self::Io {
                     action,
                     path,
-                    source: Arc::new(error),
+                    source,
                 };
             }
-            redb::Error::Corrupted(what) => what,
-            // All other errors are about the content of the file.
-            error => error.to_string(),
         };
         Self::Damaged {
             path,
@@ -191,5 +194,24 @@ fn is_about_content(error: &io::Error) -> bool {
 impl From<StoreError> for io::Error {
     fn from(error: StoreError) -> Self {
         Self::other(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_errors_about_the_file_content_are_corruption() {
+        let is_corruption = |error| {
+            let error = StoreError::of(Path::new("store"), "read", error);
+            matches!(error, StoreError::Damaged { .. })
+        };
+        assert!(is_corruption(redb::Error::Corrupted("checksum".into())));
+        assert!(is_corruption(redb::Error::TableDoesNotExist("keys".into())));
+        assert!(!is_corruption(io::Error::from_raw_os_error(5).into()));
+        assert!(!is_corruption(redb::Error::LockProtocolMismatch));
+        assert!(!is_corruption(redb::Error::Unsupported));
+        assert!(!is_corruption(redb::Error::ValueTooLarge(usize::MAX)));
     }
 }

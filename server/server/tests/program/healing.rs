@@ -295,3 +295,39 @@ fn a_member_under_its_old_id_is_heard_by_one_that_was_away() {
     five[4].restart();
     assert_eq!(soon(&five[4].client_url, &["get", "newest"]), "newest\nx\n");
 }
+
+#[test]
+fn member_with_a_truncated_log_does_not_vote() {
+    let mut three = three(&[]);
+    three[0].kill();
+    soon(&three[2].client_url, &["put", "newest", "acknowledged"]);
+    three[1].kill();
+    three[2].kill();
+    let segment = data(&three[2]).join("raft/0000000000000001.log");
+    let bytes = fs::read(&segment).expect("reads");
+    let at = bytes.windows(12).position(|it| it == b"acknowledged");
+    fs::write(&segment, &bytes[..at.expect("it has the write")]).expect("truncates");
+
+    three[0].restart();
+    three[2].restart();
+    until("the truncation to be reported", || {
+        three[2].said().contains("truncated")
+    });
+    three[1].restart();
+    await_whole(&three[2]);
+    let newest = soon(
+        &three[0].client_url,
+        &["get", "newest", "--print-value-only"],
+    );
+    assert_eq!(newest.trim(), "acknowledged");
+}
+
+#[test]
+fn running_member_heals_after_its_directory_is_removed() {
+    let mut three = three(&[]);
+    let directory = data(&three[2]);
+    fs::rename(&directory, directory.with_extension("old")).expect("renames");
+    await_whole(&three[2]);
+    three[0].kill();
+    soon(&three[2].client_url, &["put", "its vote", "counts"]);
+}

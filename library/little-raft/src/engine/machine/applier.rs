@@ -49,6 +49,8 @@ pub struct Applier<M: StateMachine> {
     /// The snapshot that was installed last, if the state machine stores its state itself. It is removed once the machine has
     /// stored its index.
     received: Option<u64>,
+    /// The last applied index that the durable log is known to reach.
+    in_log: u64,
     /// The index at which the last snapshot was taken, or up to which a durable machine had stored its state. The log can be cut
     /// behind a skipped entry once this has reached it.
     covered: u64,
@@ -189,6 +191,7 @@ impl<M: StateMachine> Applier<M> {
             newest,
             due_bytes: 0,
             received,
+            in_log: state.position().index,
             shown: Arc::new(state.position().index.into()),
             state,
             config,
@@ -382,6 +385,7 @@ impl<M: StateMachine> Applier<M> {
                 }
             }
         }
+        self.remove_staged();
         assert!(
             waiters.is_empty(),
             "waiters beyond the end of their batch, at {:?}",
@@ -408,6 +412,7 @@ impl<M: StateMachine> Applier<M> {
         let mut answers = Vec::new();
         for entry in runs.iter().flat_map(|run| run.iter()) {
             let ended = self.state.apply(entry)?;
+            self.in_log = entry.position.index;
             self.since_count += 1;
             self.since_bytes += entry.bytes();
             if waiters
@@ -438,7 +443,6 @@ impl<M: StateMachine> Applier<M> {
             false => self.newest = Some(base.clone()),
         }
         self.plan_next();
-        self.remove_staged();
         self.show();
         (self.since_count, self.since_bytes) = (0, 0);
         self.covered = base.position.index;
@@ -506,14 +510,20 @@ impl<M: StateMachine> Applier<M> {
 
     /// The snapshot of staged data has only its name. Once that data is the machine's state, nobody must take the snapshot for a copy.
     fn remove_staged(&mut self) {
+        if self.received.is_none() {
+            return;
+        }
         let machine = &self.state.machine;
         if let Some((durable, _)) = machine.stager().and_then(|_| machine.durable()) {
             self.remove_received(durable.index);
         }
     }
 
+    /// Removes the received snapshot once both the state machine and the log cover it durably.
+    /// Until then, a restart needs it as evidence of why the state machine is ahead of the log.
     fn remove_received(&mut self, durable: u64) {
-        if self.received.take_if(|at| *at <= durable).is_some() {
+        let is_obsolete = |at: &mut u64| *at <= durable && *at <= self.in_log;
+        if self.received.take_if(is_obsolete).is_some() {
             if let Err(error) = self.snapshots.remove_to(durable) {
                 self.warn(format!(
                     "a received snapshot is of no more use, and can't be removed: {error}"

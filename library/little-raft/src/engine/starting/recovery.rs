@@ -6,7 +6,7 @@ use little_raft_core::{Base, Entry, Membership, Position, Restored, Write};
 
 use crate::engine::machine::sessions::Sessions;
 use crate::engine::snapshots::pieces;
-use crate::error::StartError;
+use crate::error::{StartError, StorageError};
 use crate::state_machine::{LibraryState, StateMachine};
 use crate::storage::{Opened, SnapshotFiles};
 
@@ -29,7 +29,8 @@ pub struct Recovery {
 /// snapshot (or a durable machine restored from it) is ahead of the log, or contradicts it, and the log begins anew.
 ///
 /// # Errors
-/// When a snapshot that the log continues from is missing or damaged, and when the machine can't be restored.
+/// If the snapshot that the log continues from is missing or corrupt, if the state machine cannot
+/// be restored, or if it has applied entries that the log has lost.
 pub fn recover<M: StateMachine>(
     machine: &mut M,
     opened: &Opened,
@@ -62,8 +63,11 @@ pub fn recover<M: StateMachine>(
              move its data aside and add it anew; otherwise keep all directories, and recover the group or restore a backup"
         )));
     }
-    let reset = (restored.term_at(at.position.index) != Some(at.position.term))
-        .then(|| begin_anew(&mut restored, &at));
+    let mut reset = None;
+    if restored.term_at(at.position.index) != Some(at.position.term) {
+        check_no_entries_lost(&at, opened)?;
+        reset = Some(begin_anew(&mut restored, &at));
+    }
     restored.hard_state.committed = restored.hard_state.committed.max(at.position.index);
     Ok(Recovery {
         restored,
@@ -71,6 +75,29 @@ pub fn recover<M: StateMachine>(
         sessions,
         reset,
     })
+}
+
+/// Checks that there is a valid reason why the log lacks the last entry of the state at `at`.
+///
+/// A replica applies an entry only after syncing it to its own log, so the state must have come
+/// from a snapshot or from the replica's previous log. Otherwise the log has lost entries, and
+/// possibly later entries and a vote as well, so the replica must not vote.
+fn check_no_entries_lost(at: &Base, opened: &Opened) -> Result<(), StorageError> {
+    let (identity, log) = (&opened.identity, &opened.restored);
+    let newest_snapshot = opened.snapshots.last();
+    let from_snapshot = newest_snapshot.is_some_and(|it| it.position.index >= at.position.index);
+    let own = at.membership.member(identity.replica);
+    let names_this_log = own.is_some_and(|it| it.directory_id == Some(identity.directory_id));
+    let from_previous_log = log.last == 0 && !names_this_log;
+    if from_snapshot || from_previous_log {
+        return Ok(());
+    }
+    let text = format!(
+        "the log has lost entries: the state machine has applied {}, which is not in the log (last \
+         index: {})",
+        at.position, log.last
+    );
+    Err(StorageError::Damaged(text.into()))
 }
 
 /// Describes the damage of the snapshot that the log continues from. The storage has passed over it.
