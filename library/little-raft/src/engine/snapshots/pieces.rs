@@ -51,15 +51,20 @@ pub fn restore<M: StateMachine>(
 }
 
 /// Reads a [`FullSnapshot`], and checks all of it. Returns the sessions, and what `read` has made of the machine's bytes.
+///
+/// If the stream fails, its error is returned unchanged.
 pub(crate) fn read_with<T>(
     stream: impl Read + Send + 'static,
     read: impl FnOnce(&mut dyn Read) -> io::Result<T>,
 ) -> io::Result<(Sessions, T)> {
     let mut stream = TrailerReader::new(Box::new(stream));
-    let sessions = read_sessions(&mut stream)?;
-    let state = read(&mut stream)?;
-    stream.verify()?;
-    Ok((sessions, state))
+    let parsed = read_sessions(&mut stream).and_then(|sessions| {
+        let state = read(&mut stream)?;
+        stream.verify()?;
+        Ok((sessions, state))
+    });
+    // A parser may report a failed read as corruption, or ignore it.
+    stream.failure.map_or(parsed, Err)
 }
 
 /// Copies a stream to its end, and checks that it was a whole [`FullSnapshot`].
@@ -74,8 +79,8 @@ pub(crate) fn copy_whole(stream: &mut dyn Read, out: &mut dyn Write) -> io::Resu
 
 fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
     let (mut magic, mut length) = ([0; 4], [0; 4]);
-    let begun = stream.read_exact(&mut magic);
-    if begun.is_err() || magic != MAGIC {
+    stream.read_exact(&mut magic)?;
+    if magic != MAGIC {
         return Err(invalid("the snapshot is damaged, or of another version"));
     }
     stream.read_exact(&mut length)?;
@@ -113,6 +118,8 @@ struct TrailerReader {
     ahead: Vec<u8>,
     at: usize,
     ended: bool,
+    /// The error of the stream, which is not read again afterwards.
+    failure: Option<io::Error>,
     checksum: u32,
 }
 
@@ -123,13 +130,14 @@ impl TrailerReader {
             ahead: Vec::new(),
             at: 0,
             ended: false,
+            failure: None,
             checksum: 0,
         }
     }
 
     /// Reads on to the end and compares the checksum.
-    fn verify(mut self) -> io::Result<()> {
-        io::copy(&mut self, &mut io::sink())?;
+    fn verify(&mut self) -> io::Result<()> {
+        io::copy(self, &mut io::sink())?;
         let trailer: Option<[u8; TRAILER_BYTES]> = self.ahead[self.at..].try_into().ok();
         if trailer == Some(self.checksum.to_le_bytes()) {
             Ok(())
@@ -138,22 +146,28 @@ impl TrailerReader {
         }
     }
 
-    fn fill(&mut self) -> io::Result<()> {
+    fn fill(&mut self) {
         self.ahead.drain(..self.at);
         self.at = 0;
         let held = self.ahead.len();
         self.ahead.resize(held + 64 * 1024, 0);
-        let count = self.stream.read(&mut self.ahead[held..])?;
-        self.ahead.truncate(held + count);
-        self.ended = count == 0;
-        Ok(())
+        let read = self.stream.read(&mut self.ahead[held..]);
+        self.ahead.truncate(held + read.as_ref().unwrap_or(&0));
+        match read {
+            Ok(count) => self.ended = count == 0,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => self.failure = Some(error),
+        }
     }
 }
 
 impl Read for TrailerReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.ahead.len() - self.at <= TRAILER_BYTES && !self.ended {
-            self.fill()?;
+            match &self.failure {
+                Some(error) => return Err(io::Error::new(error.kind(), error.to_string())),
+                None => self.fill(),
+            }
         }
         let count = (self.ahead.len() - self.at)
             .saturating_sub(TRAILER_BYTES)
@@ -280,6 +294,44 @@ mod tests {
             bad[at] ^= 1;
             assert!(read_back(bad).is_err(), "byte {at}");
             assert!(read_back(whole[..at].to_vec()).is_err(), "cut at {at}");
+        }
+    }
+
+    /// Fails once, and is empty afterwards.
+    struct FailOnce(Option<io::ErrorKind>);
+
+    impl Read for FailOnce {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            self.0.take().map_or(Ok(0), |kind| Err(kind.into()))
+        }
+    }
+
+    /// Returns a snapshot stream that fails once, for each possible offset of the failure.
+    fn failing_streams(kind: io::ErrorKind) -> impl Iterator<Item = impl Read + Send> {
+        let intact = stream(b"some state");
+        (0..=intact.len()).map(move |at| {
+            let [head, tail] = [&intact[..at], &intact[at..]].map(|it| Cursor::new(it.to_vec()));
+            head.chain(FailOnce(Some(kind))).chain(tail)
+        })
+    }
+
+    #[test]
+    fn read_error_is_not_reported_as_corruption() {
+        for stream in failing_streams(io::ErrorKind::TimedOut) {
+            let parsed = read_with(stream, |state| {
+                io::copy(state, &mut io::sink()).map_err(|_| invalid("corrupted"))
+            });
+            let error = parsed.expect_err("the stream fails");
+            assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        }
+    }
+
+    #[test]
+    fn interrupted_read_does_not_alter_the_state() {
+        for stream in failing_streams(io::ErrorKind::Interrupted) {
+            let mut machine = Copy::default();
+            restore(&mut machine, stream).expect("the read is retried");
+            assert_eq!(machine.0, b"some state");
         }
     }
 
