@@ -34,7 +34,7 @@ impl<M: StateMachine> Archiving<M> {
         Ok(Self(Some((own, Arc::new(archiver)))))
     }
 
-    /// Returns how the archive is doing, if there is one. Only the leader knows.
+    /// Returns how the archive is doing, if there is one.
     pub fn status(&self) -> Option<Status> {
         self.0.as_ref().map(|(_, archiver)| archiver.status())
     }
@@ -80,7 +80,7 @@ pub(crate) fn keep_log<M: StateMachine>(replica: Builder<M>) -> Builder<M> {
 }
 
 /// Prints on the standard error what the archiver says.
-fn show_warnings() {
+pub fn show_warnings() {
     let lines = tracing_subscriber::fmt::layer().with_writer(stderr);
     let lines = lines.without_time().with_target(false);
     let of_archive = Targets::new().with_target("little_raft_archive", Level::INFO);

@@ -69,6 +69,9 @@ impl AsyncWrite for WatchedStream {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if crate::is_stopping() {
+            return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
+        }
         loop {
             ready!(self.0.poll_write_ready(context))?;
             match self.0.try_write_vectored(parts) {

@@ -21,13 +21,13 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
-pub use archive::Archiving;
+pub use archive::{Archiving, show_warnings};
 pub use hang_up::WatchedStream;
 pub use list::ArchiveCommand;
 pub use metrics::{METRICS_TYPE, metrics};
 pub use options::{ReplicaOptions, Started};
 pub use port::Port;
-pub use process::end_process_with;
+pub use process::{end_process_with, is_stopping};
 pub use replace::ReplaceOptions;
 pub use replay::{REPLAY, ReplayError, Replayed, Restorable};
 pub use restore::RestoreOptions;

@@ -25,6 +25,7 @@ impl ArchiveCommand {
     /// # Errors
     /// If the archive can't be read.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
+        crate::show_warnings();
         let Self::List { archive_url, key } = self;
         let contents = key.open(archive_url)?.contents()?;
         Ok(write!(stdout(), "{contents}")?)

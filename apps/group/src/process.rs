@@ -3,6 +3,7 @@
 
 use std::io::{Read, stdin};
 use std::os::unix::process::CommandExt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, io, process, thread};
 
 use little_raft::error::StopReason;
@@ -13,6 +14,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
 use crate::{Archiving, ReplicaOptions, skip};
+
+static IS_STOPPING: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether the process is shutting down. It must not send responses any more, because the
+/// archive could miss a write that is acknowledged now.
+pub fn is_stopping() -> bool {
+    IS_STOPPING.load(Ordering::SeqCst)
+}
 
 /// Says on the standard error when this replica leads, and ends the process when the replica stops. SIGTERM stops it in order: a leader
 /// archives its last writes, and hands over. After damage the process begins anew; `state` names the machine's files for that. Tests must
@@ -30,6 +39,7 @@ pub fn end_process_with<M: StateMachine>(
     let (stopping, archiver) = (replica.clone(), archiving.clone());
     tokio::spawn(async move {
         terminate.recv().await;
+        IS_STOPPING.store(true, Ordering::SeqCst);
         let _ = spawn_blocking(move || archiver.stop()).await;
         // The thread below tells how it has ended.
         let _ = stopping.stop().await;

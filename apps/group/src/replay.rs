@@ -1,7 +1,7 @@
 //! An app's state at a moment of its archive, in a temporary directory.
 
 use std::fmt;
-use std::fs::Permissions;
+use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -93,7 +93,16 @@ impl<M: Restorable> Replayed<M> {
             .prefix(REPLAY)
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in(parent)?;
-        let past = archive.replay(M::create(dir.path())?, moment)?;
+        let attempt = dir.path().join("state");
+        let new = || {
+            // An attempt with a corrupted snapshot leaves its files behind.
+            if attempt.exists() {
+                fs::remove_dir_all(&attempt)?;
+            }
+            fs::create_dir(&attempt)?;
+            M::create(&attempt)
+        };
+        let past = archive.replay_with(new, moment)?;
         Ok(Self { past, _dir: dir })
     }
 }

@@ -5,12 +5,12 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use little_raft::recovery::Restoration;
-use little_raft_archive::args::MomentArgs;
-use little_raft_archive::{HistoryId, Moment};
+use little_raft_archive::args::{AccessArgs, MomentArgs};
+use little_raft_archive::{HistoryId, Moment, WorkDir};
 
 use crate::options::{ALONE, member};
 use crate::replay::{ReplayError, Replayed, Restorable};
-use crate::unfinished::Unfinished;
+use crate::unfinished::{Unfinished, check_unused};
 
 /// The options of the command `restore`.
 #[derive(clap::Args, Clone, Debug)]
@@ -23,9 +23,9 @@ pub struct RestoreOptions {
     /// The history that the restore of the first replica has printed. The others get it in place of a moment
     #[arg(long, value_name = "ID", conflicts_with_all = ["at", "from_history"])]
     pub history: Option<HistoryId>,
-    /// Only prove that the moment can be restored, and change nothing
-    #[arg(long)]
-    pub dry_run: bool,
+    /// Whether to write the data directory and the archive
+    #[command(flatten)]
+    pub access: AccessArgs,
     /// Restore the rest if a part of the state is damaged in the archive. That part stays damaged
     #[arg(long)]
     pub allow_damage: bool,
@@ -46,10 +46,29 @@ impl RestoreOptions {
     /// # Errors
     /// If the moment can't be restored, or the directory can't be made. No replica starts with a part of the data then.
     pub fn run<M: Restorable>(&self) -> Result<(), Box<dyn Error>> {
-        let Some(data_dir) = self.data_dir.as_ref().filter(|_| !self.dry_run) else {
-            println!("{} can be restored", self.replay::<M>(&env::temp_dir())?);
+        crate::show_warnings();
+        if let Some(data_dir) = self.data_dir.as_ref().filter(|_| !self.access.dry_run) {
+            let (moment, history) = self.restore::<M>(data_dir)?;
+            self.tell(&moment, history);
             return Ok(());
+        }
+        let scratch = match &self.data_dir {
+            Some(data_dir) => {
+                check_unused(data_dir)?;
+                WorkDir::near(data_dir)
+            }
+            None => WorkDir::temporary(&env::temp_dir()),
         };
+        let scratch = scratch.map_err(ReplayError::Directory)?;
+        println!("{} can be restored", self.restore::<M>(scratch.path())?.0);
+        Ok(())
+    }
+
+    /// Fills a data directory. Returns the restored point in time, and the new history.
+    fn restore<M: Restorable>(
+        &self,
+        data_dir: &Path,
+    ) -> Result<(String, HistoryId), Box<dyn Error>> {
         let (member, unfinished) = (self.member::<M>()?, Unfinished::begin(data_dir)?);
         let replayed = self.replay::<M>(unfinished.path())?;
         let new = M::create(&unfinished.machine_dir()?)?;
@@ -57,8 +76,7 @@ impl RestoreOptions {
         let moment = replayed.to_string();
         drop((replayed, new));
         unfinished.finish()?;
-        self.tell(&moment, history);
-        Ok(())
+        Ok((moment, history))
     }
 
     fn member<M: Restorable>(&self) -> Result<Restoration, String> {
@@ -70,6 +88,7 @@ impl RestoreOptions {
 
     fn replay<M: Restorable>(&self, parent: &Path) -> Result<Replayed<M>, Box<dyn Error>> {
         let archive = self.moment.open(&self.url)?;
+        let archive = self.access.apply(archive, self.history.is_none())?;
         let moment = self.history.map_or(self.moment.moment(), Moment::BeginOf);
         match Replayed::new(&archive, moment, parent, |machine| self.check(machine)) {
             Err(error @ ReplayError::Damaged(_)) => {
@@ -92,7 +111,14 @@ impl RestoreOptions {
     fn tell(&self, moment: &str, history: HistoryId) {
         println!("replica {} is restored to {moment}", self.id);
         if self.history.is_none() && self.members.len() > 1 {
-            println!("Restore each other replica with --history {history} in place of the moment.");
+            match self.access.read_only {
+                true => println!(
+                    "Restore each other replica with --read-only and the same point in time. All must print the cluster id {history}."
+                ),
+                false => println!(
+                    "Restore each other replica with --history {history} in place of the moment."
+                ),
+            }
         }
         println!("Start it with `serve` and the same --id, --members and --data-dir.");
     }

@@ -8,13 +8,14 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use little_raft_archive::WorkDir;
+
 const FOLDER: &str = "restoring";
 
-/// The folder in which a restore works. It is removed when this is dropped, unless a part was moved up already.
+/// The directory in which a restore works. It is removed on drop or interrupt, unless finished.
 pub struct Unfinished {
     data_dir: PathBuf,
-    folder: PathBuf,
-    is_moving: bool,
+    folder: WorkDir,
 }
 
 /// Refuses a data directory whose restore has not ended.
@@ -28,72 +29,73 @@ pub fn refuse(data_dir: &Path) -> Result<(), String> {
     }
 }
 
+/// Checks that a restore may use this data directory, without changing it.
+pub fn check_unused(data_dir: &Path) -> Result<(), String> {
+    refuse(data_dir)?;
+    let shown = data_dir.display();
+    match is_empty(data_dir) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(format!(
+            "{shown} is not empty; move it aside, or name a new data directory"
+        )),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(format!("can't make {shown}: {error}")),
+    }
+}
+
 impl Unfinished {
     /// Creates the folder in a data directory that is new or empty.
     pub fn begin(data_dir: &Path) -> Result<Self, String> {
-        refuse(data_dir)?;
-        let (folder, shown) = (data_dir.join(FOLDER), data_dir.display());
-        let failed = |error| format!("can't make {shown}: {error}");
-        private().recursive(true).create(data_dir).map_err(failed)?;
-        if !is_empty(data_dir).map_err(failed)? {
-            return Err(format!(
-                "{shown} is not empty; move it aside, or name a new data directory"
-            ));
-        }
-        private().create(&folder).map_err(failed)?;
+        check_unused(data_dir)?;
+        let folder = WorkDir::create(|| {
+            let folder = data_dir.join(FOLDER);
+            private().recursive(true).create(data_dir)?;
+            private().create(&folder).map(|()| folder)
+        });
         Ok(Self {
             data_dir: data_dir.into(),
-            folder,
-            is_moving: false,
+            folder: folder
+                .map_err(|error| format!("can't make {}: {error}", data_dir.display()))?,
         })
     }
 
     pub fn path(&self) -> &Path {
-        &self.folder
+        self.folder.path()
     }
 
     /// Returns the place for the log. The library wants to create that directory itself, so the machine has another one.
     pub fn log_dir(&self) -> PathBuf {
-        self.folder.join("log")
+        self.path().join("log")
     }
 
     /// Creates the directory for the files of the state machine, if it is missing.
     pub fn machine_dir(&self) -> io::Result<PathBuf> {
-        let dir = self.folder.join("machine");
+        let dir = self.path().join("machine");
         private().recursive(true).create(&dir)?;
         Ok(dir)
     }
 
     /// Moves the files of the log and of the machine into the data directory, durably.
-    pub fn finish(mut self) -> Result<(), String> {
-        self.is_moving = true;
+    pub fn finish(self) -> Result<(), String> {
         let shown = self.data_dir.display();
         let failed = |error| format!("can't fill {shown}: {error}; empty it, and restore again");
-        self.move_up().map_err(failed)
-    }
-
-    fn move_up(&self) -> io::Result<()> {
-        let dir = self.data_dir.canonicalize()?;
-        flush_names(&dir)?;
-        for part in [self.machine_dir()?, self.log_dir()] {
-            for file in fs::read_dir(part)?.collect::<io::Result<Vec<_>>>()? {
-                fs::rename(file.path(), dir.join(file.file_name()))?;
-            }
-        }
-        flush_names(&dir)?;
-        fs::remove_dir_all(&self.folder)?;
-        flush_names(&dir)?;
-        dir.parent().map_or(Ok(()), flush_names)
+        let parts = [self.machine_dir().map_err(failed)?, self.log_dir()];
+        move_up(&parts, &self.folder.keep(), &self.data_dir).map_err(failed)
     }
 }
 
-impl Drop for Unfinished {
-    fn drop(&mut self) {
-        if !self.is_moving {
-            // If the folder stays, the next start or restore says so.
-            let _ = fs::remove_dir_all(&self.folder);
+fn move_up(parts: &[PathBuf], folder: &Path, data_dir: &Path) -> io::Result<()> {
+    let dir = data_dir.canonicalize()?;
+    flush_names(&dir)?;
+    for part in parts {
+        for file in fs::read_dir(part)?.collect::<io::Result<Vec<_>>>()? {
+            fs::rename(file.path(), dir.join(file.file_name()))?;
         }
     }
+    flush_names(&dir)?;
+    fs::remove_dir_all(folder)?;
+    flush_names(&dir)?;
+    dir.parent().map_or(Ok(()), flush_names)
 }
 
 fn private() -> DirBuilder {

@@ -84,6 +84,9 @@ impl Connection {
                 }),
                 Err(malformed) => line(malformed.answer()),
             };
+            if apps_group::is_stopping() {
+                break;
+            }
             output.write_all(&answer).await?;
             // Whoever sends several requests at once gets the answers together.
             if self.input.buffer().is_empty() {

@@ -3,7 +3,10 @@
 #[path = "../../group/tests/common/archived.rs"]
 mod archived;
 
-use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::sync::mpsc;
+use std::{fs, thread};
 
 use archived::program::Program;
 use archived::{Archived, eventually};
@@ -61,11 +64,38 @@ fn a_replica_archives_its_last_writes_at_sigterm() {
 }
 
 #[test]
+fn every_write_acknowledged_during_shutdown_is_archived() {
+    let group = Archived::new(JOBS, 1);
+    let mut jobs = group.start(&[]).remove(0);
+    let stream = TcpStream::connect(&jobs.address).expect("connect");
+    let (acknowledge, acknowledged) = mpsc::channel();
+    let client = thread::spawn(move || {
+        let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        while (&stream).write_all(b"put 0 0 60 1\r\nx\r\n").is_ok() {
+            let Some(line) = lines.next() else { return };
+            if let Some(id) = line.strip_prefix("INSERTED ") {
+                acknowledge.send(id.to_owned()).expect("send");
+            }
+        }
+    });
+    let first = acknowledged.recv().expect("the first write");
+    jobs.terminate();
+    client.join().expect("join");
+    let last = acknowledged.iter().last().unwrap_or(first);
+
+    fs::remove_dir_all(group.path("1")).expect("remove");
+    group.restore_one(1, &["--read-only"]).expect("restore");
+    let found = ask(&group.serve(&[])[0], &format!("peek {last}"));
+    assert!(found.starts_with("FOUND"), "job {last}: {found}");
+}
+
+#[test]
 fn a_restore_that_fails_leaves_nothing_that_starts() {
     let group = Archived::new(JOBS, 1);
     drop(group.start(&[]));
     let complaint = |flags: &[&str]| group.restore_one(1, flags).expect_err("it fails");
     assert!(complaint(&[]).contains("is not empty"));
+    assert!(complaint(&["--dry-run"]).contains("is not empty"));
 
     fs::remove_dir_all(group.path("1")).expect("it has had data");
     assert!(complaint(&["--at=2001-01-01 00:00"]).contains("before its first one"));

@@ -50,6 +50,37 @@ pub struct MomentArgs {
     pub from_history: Option<HistoryId>,
 }
 
+/// The flags that control what a restore writes.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct AccessArgs {
+    /// Run the whole restore in a temporary directory, and discard the result.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Restore without write access to the archive. Give all members the same point in time
+    /// instead of --history.
+    #[arg(long)]
+    pub read_only: bool,
+}
+
+impl AccessArgs {
+    /// Prepares an archive for the restore of a member. Only the first member needs write access.
+    ///
+    /// # Errors
+    /// If the restore must write to the archive, and can't.
+    pub fn apply(self, mut archive: Archive, is_first: bool) -> Result<Archive, ArchiveError> {
+        if self.dry_run {
+            archive = archive.dry_run();
+        }
+        if self.read_only {
+            archive = archive.read_only();
+        }
+        if is_first {
+            archive.check_writable()?;
+        }
+        Ok(archive)
+    }
+}
+
 impl WriteArgs {
     /// Returns the archive and its settings, if the flags name one.
     ///

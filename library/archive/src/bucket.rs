@@ -2,8 +2,8 @@
 
 use std::fs::DirBuilder;
 use std::path::PathBuf;
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, future, stream};
@@ -12,18 +12,15 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tracing::instrument::WithSubscriber;
-use tracing::subscriber::NoSubscriber;
 
-use crate::error::{ArchiveError, Result};
+use crate::error::{ArchiveError, MISSING, Result};
+use crate::request::{Attempt, Timeouts};
 use crate::seal::{Key, seal, unseal};
 
-/// The longest time for one call to the store, with all its retries. The HTTP client gives up earlier; a directory may hang for ever.
-const TIMEOUT: Duration = Duration::from_secs(120);
+/// The shortest time between two warnings about retries.
+const WARNING_INTERVAL: Duration = Duration::from_secs(20);
 /// The most objects that are deleted by one call.
 const DELETED_MAX: usize = 1_000;
-/// The most characters of an error of the store. Some stores repeat the whole request.
-const REASON_CHARS_MAX: usize = 400;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {
@@ -32,6 +29,12 @@ pub(crate) struct Bucket {
     pub runtime: Handle,
     /// Ends all calls of this value and its clones.
     pub cancel: CancellationToken,
+    pub timeouts: Timeouts,
+    /// Whether [`create`](Self::create) only pretends to succeed.
+    pub is_dry_run: bool,
+    /// Whether a restore must do without opening a history.
+    pub is_read_only: bool,
+    warned_at: Arc<Mutex<Option<Instant>>>,
     store: Arc<dyn ObjectStore>,
     directory: Option<PathBuf>,
     /// The runtime ends with the last clone.
@@ -53,17 +56,25 @@ impl Bucket {
             key: None,
             runtime: handle,
             cancel: CancellationToken::new(),
+            timeouts: Timeouts::OTHER,
+            is_dry_run: false,
+            is_read_only: false,
+            warned_at: Arc::default(),
             store,
             directory,
             _running: running.into(),
         })
     }
 
-    /// Returns a clone whose calls can be ended by themselves.
+    /// Returns a clone for a background task. It can be cancelled separately, and doesn't retry,
+    /// because the task reports each failure and has its own backoff.
     pub fn child(&self) -> Self {
-        let cancel = self.cancel.child_token();
         Self {
-            cancel,
+            cancel: self.cancel.child_token(),
+            timeouts: Timeouts {
+                retry: Duration::ZERO,
+                ..self.timeouts
+            },
             ..self.clone()
         }
     }
@@ -83,6 +94,9 @@ impl Bucket {
 
     /// Writes an object, unless there is one of this name. Returns whether it was written.
     pub fn create(&self, name: &str, content: &impl Codec) -> Result<bool> {
+        if self.is_dry_run {
+            return Ok(true);
+        }
         self.make_directory()?;
         self.write(name, &content.to_bytes(), PutMode::Create)
     }
@@ -92,9 +106,10 @@ impl Bucket {
         self.write(name, content, PutMode::Overwrite).map(drop)
     }
 
-    fn write(&self, name: &str, content: &[u8], mode: PutMode) -> Result<bool> {
-        let (object, path) = (seal(self.key.as_ref(), name, content)?, Path::from(name));
-        self.call(|store| async move {
+    pub fn write(&self, name: &str, content: &[u8], mode: PutMode) -> Result<bool> {
+        let object = seal(self.key.as_ref(), name, content)?;
+        let input = (Path::from(name), object, mode);
+        self.call(input, |store, (path, object, mode)| async move {
             match store.put_opts(&path, object.into(), mode.into()).await {
                 Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
                 written => written.map(|_| true),
@@ -128,22 +143,21 @@ impl Bucket {
     /// Reads several objects at once. An object that is damaged or missing has an error of its own.
     pub fn get_all(&self, names: &[String]) -> Result<Vec<Result<Bytes>>> {
         let paths: Vec<Path> = names.iter().map(|it| it.as_str().into()).collect();
-        let objects = self.call(|store| async move {
-            let get =
-                async |path| unless_missing(async { store.get(path).await?.bytes().await }.await);
-            future::try_join_all(paths.iter().map(get)).await
+        let objects = self.call_all(paths, |store, path| async move {
+            unless_missing(download(&*store, &path).await)
         })?;
-        let open = |(name, object): (&String, Option<Bytes>)| match object {
+        let open = |(name, object): (&String, Option<Vec<u8>>)| match object {
             Some(object) => unseal(self.key.as_ref(), name, &object),
-            None => Err(ArchiveError::damaged(name, "is missing")),
+            None => Err(ArchiveError::damaged(name, MISSING)),
         };
         Ok(names.iter().zip(objects).map(open).collect())
     }
 
     /// Describes an object, if it is there.
     pub fn find(&self, name: &str) -> Result<Option<ObjectMeta>> {
-        let path = Path::from(name);
-        self.call(|store| async move { unless_missing(store.head(&path).await) })
+        self.call(Path::from(name), |store, path| async move {
+            unless_missing(store.head(&path).await)
+        })
     }
 
     /// Returns the objects in a folder, and in the folders below it.
@@ -154,16 +168,22 @@ impl Bucket {
     /// Does the same for several folders at once.
     pub fn list_all(&self, folders: &[String]) -> Result<Vec<Vec<ObjectMeta>>> {
         let paths: Vec<Path> = folders.iter().map(|it| it.as_str().into()).collect();
-        self.call(|store| async move {
-            future::try_join_all(paths.iter().map(|it| store.list(Some(it)).try_collect())).await
+        self.call_all(paths, |store, path| store.list(Some(&path)).try_collect())
+    }
+
+    /// Returns the objects in a directory whose names sort after `name`.
+    pub fn list_after(&self, folder: &str, name: &str) -> Result<Vec<ObjectMeta>> {
+        let paths = (Path::from(folder), Path::from(name));
+        self.call(paths, |store, (folder, name)| {
+            store.list_with_offset(Some(&folder), &name).try_collect()
         })
     }
 
     /// Returns the folders in a folder, with their whole names, in order.
     pub fn folders(&self, folder: &str) -> Result<Vec<String>> {
-        let path = Path::from(folder);
-        let found =
-            self.call(|store| async move { store.list_with_delimiter(Some(&path)).await })?;
+        let found = self.call(Path::from(folder), |store, path| async move {
+            store.list_with_delimiter(Some(&path)).await
+        })?;
         let mut folders: Vec<String> = found.common_prefixes.into_iter().map(Into::into).collect();
         folders.sort();
         Ok(folders)
@@ -176,8 +196,8 @@ impl Bucket {
     pub fn delete(&self, names: impl IntoIterator<Item = String>) -> Result<()> {
         let paths: Vec<Path> = names.into_iter().map(Path::from).collect();
         for some in paths.chunks(DELETED_MAX) {
-            let some = stream::iter(some.to_vec()).map(Ok).boxed();
-            self.call(|store| async move {
+            self.call(some.to_vec(), |store, some| async move {
+                let some = stream::iter(some).map(Ok).boxed();
                 let deleted = store.delete_stream(some).map(unless_missing);
                 deleted.try_for_each(|_| future::ok(())).await
             })?;
@@ -185,16 +205,44 @@ impl Bucket {
         Ok(())
     }
 
-    fn call<T, F>(&self, call: impl FnOnce(Arc<dyn ObjectStore>) -> F) -> Result<T>
+    fn call<I, T, F>(&self, input: I, request: fn(Arc<dyn ObjectStore>, I) -> F) -> Result<T>
     where
+        I: Clone + Send + Sync + 'static,
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
-        // The store's client would log each of its retries, and bury our warning.
-        let call = call(self.store.clone()).with_subscriber(NoSubscriber::default());
-        let answer = self.wait(async { tokio::time::timeout(TIMEOUT, call).await })?;
-        let answer = answer.map_err(|_| self.failed("it doesn't answer"))?;
-        answer.map_err(|error| self.failed(&explain(&error)))
+        Ok(self.call_all(vec![input], request)?.remove(0))
+    }
+
+    /// Runs one request per input, concurrently. Each has its own timeout and retries.
+    fn call_all<I, T, F>(
+        &self,
+        inputs: Vec<I>,
+        request: fn(Arc<dyn ObjectStore>, I) -> F,
+    ) -> Result<Vec<T>>
+    where
+        I: Clone + Send + Sync + 'static,
+        T: Send + 'static,
+        F: Future<Output = object_store::Result<T>> + Send + 'static,
+    {
+        let requests = inputs.into_iter().map(|input| {
+            let (store, bucket) = (self.store.clone(), self.clone());
+            self.timeouts.run(
+                move || request(store.clone(), input.clone()),
+                move |reason| bucket.warn_of_retry(reason),
+            )
+        });
+        let results = self.wait(future::try_join_all(requests))?;
+        results.map_err(|reason| self.failed(&reason))
+    }
+
+    fn warn_of_retry(&self, reason: &str) {
+        let mut warned_at = (self.warned_at.lock()).unwrap_or_else(PoisonError::into_inner);
+        if warned_at.is_none_or(|it| it.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            let (error, limit) = (self.failed(reason), self.timeouts.retry);
+            tracing::warn!("retrying for up to {limit:?}: {error}");
+        }
     }
 
     fn failed(&self, reason: &str) -> ArchiveError {
@@ -204,8 +252,16 @@ impl Bucket {
 }
 
 pub(crate) fn decode<T: Codec>(name: &str, content: Bytes) -> Result<T> {
-    let unreadable = |error| ArchiveError::damaged(name, format!("can't be read: {error}"));
-    T::from_bytes(content).map_err(unreadable)
+    T::from_bytes(content).map_err(|error| ArchiveError::unreadable(name, error))
+}
+
+async fn download(store: &dyn ObjectStore, path: &Path) -> object_store::Result<Vec<u8>> {
+    let (mut chunks, mut object) = (store.get(path).await?.into_stream(), Vec::new());
+    while let Some(chunk) = chunks.try_next().await? {
+        Attempt::current().progress();
+        object.extend_from_slice(&chunk);
+    }
+    Ok(object)
 }
 
 fn unless_missing<T>(result: object_store::Result<T>) -> object_store::Result<Option<T>> {
@@ -213,27 +269,4 @@ fn unless_missing<T>(result: object_store::Result<T>) -> object_store::Result<Op
         Err(object_store::Error::NotFound { .. }) => Ok(None),
         result => result.map(Some),
     }
-}
-
-/// Returns the words of an error in one line, with its first cause, and with advice where the words give none.
-pub(crate) fn explain(error: &(dyn std::error::Error + 'static)) -> String {
-    let whole = error.to_string();
-    let words = whole.split_whitespace().collect::<Vec<_>>().join(" ");
-    let mut text: String = words.chars().take(REASON_CHARS_MAX).collect();
-    let causes = std::iter::successors(Some(error), |it| it.source());
-    if let Some(cause) = causes
-        .last()
-        .map(ToString::to_string)
-        .filter(|it| !whole.contains(it))
-    {
-        text += &format!(": {cause}");
-    }
-    // Without credentials, the client asks the cloud's own machine for some, at this address.
-    if ["169.254.169.254", "403 Forbidden", "401 Unauthorized"]
-        .iter()
-        .any(|it| whole.contains(it))
-    {
-        text += "; are the credentials set, and right? For S3, they are AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-    }
-    text
 }

@@ -12,6 +12,9 @@ use crate::time::Utc;
 
 pub(crate) type Result<T, E = ArchiveError> = std::result::Result<T, E>;
 
+/// The fault of an object that the store doesn't have.
+pub(crate) const MISSING: &str = "is missing";
+
 /// The error of an archive.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -56,10 +59,23 @@ pub enum ArchiveError {
         /// The fault.
         what: String,
     },
-    /// A snapshot can't be loaded.
+    /// An object has a valid checksum, but this version can't decode it.
     #[error(
-        "{source}; if this snapshot is damaged, remove the object {object}, and the snapshot before it is used"
+        "the object {object} of the archive is intact but cannot be decoded: {reason}; it may have been written by another version"
     )]
+    Unreadable {
+        /// Its name relative to the archive's URL.
+        object: String,
+        /// The decoder's error.
+        reason: String,
+    },
+    /// A restore can't write the history of the new cluster.
+    #[error(
+        "the archive is not writable: {0}; a restore records the new cluster in the archive, unless you pass --read-only"
+    )]
+    NotWritable(Box<Self>),
+    /// The state machine failed to load a snapshot.
+    #[error("cannot load the snapshot {object}: {source}")]
     Snapshot {
         /// The name of the object that describes the snapshot.
         object: String,
@@ -137,5 +153,10 @@ impl ArchiveError {
     pub(crate) fn damaged(object: &str, what: impl Into<String>) -> Self {
         let (object, what) = (object.into(), what.into());
         Self::Damaged { object, what }
+    }
+
+    pub(crate) fn unreadable(object: &str, reason: impl ToString) -> Self {
+        let (object, reason) = (object.into(), reason.to_string());
+        Self::Unreadable { object, reason }
     }
 }

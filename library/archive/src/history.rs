@@ -89,7 +89,7 @@ impl Bucket {
     pub fn histories(&self) -> Result<Vec<History>> {
         let numbers = self.names(HISTORIES, |name| name.parse().ok())?;
         let read = |number| match self.read(&path(number)) {
-            Err(ArchiveError::Damaged { object, what }) => {
+            Err(ArchiveError::Damaged { object, what }) if what != crate::error::MISSING => {
                 let advice = "nobody can tell which history it names; remove it to go on without that history";
                 Err(ArchiveError::damaged(&object, format!("{what}; {advice}")))
             }

@@ -17,8 +17,10 @@ mod bucket;
 mod catalog;
 mod error;
 mod history;
+mod http;
 mod names;
 mod read;
+mod request;
 mod seal;
 mod segment;
 mod snapshot;
@@ -26,6 +28,8 @@ mod snapshot;
 mod tests;
 pub mod time;
 mod url;
+#[cfg(feature = "clap")]
+mod work_dir;
 mod write;
 
 use std::sync::Arc;
@@ -40,7 +44,10 @@ pub use crate::history::Branch;
 pub use crate::names::HistoryId;
 use crate::names::SnapshotName;
 pub use crate::read::{Contents, Moment, Overview, Past, Span};
+use crate::request::Timeouts;
 pub use crate::seal::Key;
+#[cfg(feature = "clap")]
+pub use crate::work_dir::WorkDir;
 pub use crate::write::{Archiver, Settings, Status};
 
 /// A place in an object store. Cheap to clone.
@@ -67,7 +74,11 @@ impl Archive {
     /// If the URL or a variable can't be used.
     pub fn open(url: &str) -> Result<Self, ArchiveError> {
         let (store, directory) = url::store(url)?;
-        Bucket::new(store, url, directory).map(Self::whole)
+        let mut bucket = Bucket::new(store, url, directory.clone())?;
+        if directory.is_none() {
+            bucket.timeouts = Timeouts::HTTP;
+        }
+        Ok(Self::whole(bucket))
     }
 
     /// Uses the whole of a store of your own. It must be able to create an object only if there is none of that name.

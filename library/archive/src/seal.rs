@@ -103,9 +103,9 @@ pub(crate) fn unseal(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Byt
         (Some((ENCRYPTED, _)), None) => return Err(ArchiveError::OtherKey(NEEDS_KEY)),
         // Otherwise anybody who may write to the store could forge objects.
         (Some((PLAIN, _)), Some(_)) => return Err(ArchiveError::OtherKey(HAS_NO_KEY)),
-        _ => return Err(damaged("is of a newer version")),
+        _ => return Err(ArchiveError::unreadable(name, "unknown format")),
     };
-    unpacked.map_err(|_| damaged("can't be unpacked"))
+    unpacked.map_err(|error| ArchiveError::unreadable(name, error))
 }
 
 fn decrypt(key: &Key, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
@@ -150,6 +150,15 @@ mod tests {
                 assert!(matches!(found, Err(ArchiveError::Damaged { .. })), "{bit}");
                 assert!(open("name", &object[..bit / 8]).is_err(), "{bit}");
             }
+        }
+    }
+
+    #[test]
+    fn object_of_another_version_is_not_corrupted() {
+        for content in [&b"LRA9p...."[..], b"LRA1p...."] {
+            let object = [content, &checksum("name", content)].concat();
+            let result = unseal(None, "name", &object);
+            assert!(matches!(result, Err(ArchiveError::Unreadable { .. })));
         }
     }
 

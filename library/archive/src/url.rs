@@ -3,30 +3,47 @@
 use std::env;
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::url::Url;
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, RetryConfig};
 
 use crate::ArchiveError;
-use crate::bucket::explain;
+use crate::http::Connector;
+use crate::request::explain;
 
 const KINDS: &str = "write s3://bucket/prefix, gs://bucket/prefix, az://container/prefix, or the path of a directory";
+const HAS_CREDENTIALS: &str =
+    "the URL must not contain credentials or a query; pass credentials in environment variables";
 
 /// A store, and its directory if it is one.
 type Found = (Arc<dyn ObjectStore>, Option<PathBuf>);
 
 pub(crate) fn store(url: &str) -> Result<Found, ArchiveError> {
     find(url).map_err(|error| ArchiveError::Url {
-        url: url.into(),
+        url: redact(url),
         reason: explain(&*error),
     })
+}
+
+/// Hides the credentials and the query of a URL, which may be malformed.
+fn redact(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
+    let (before, after) = rest.split_once('?').unwrap_or((rest, ""));
+    let query = if after.is_empty() { "" } else { "?***" };
+    match before.rsplit_once('@') {
+        // The question mark may be part of a password, or the at sign part of a token.
+        _ if after.contains('@') => format!("{scheme}***"),
+        Some((_, place)) => format!("{scheme}***@{place}{query}"),
+        None => format!("{scheme}{before}{query}"),
+    }
 }
 
 fn find(text: &str) -> Result<Found, Box<dyn Error>> {
@@ -35,6 +52,12 @@ fn find(text: &str) -> Result<Found, Box<dyn Error>> {
         return directory(Path::new(text));
     }
     let url = Url::parse(text)?;
+    // Azure has the form `container@account`. A password with a slash in it parses as a port.
+    let has_user = !url.username().is_empty() && url.scheme() != "az";
+    let has_password = url.password().is_some() || (url.port().is_some() && text.contains('@'));
+    if has_user || has_password || url.query().is_some() {
+        return Err(HAS_CREDENTIALS.into());
+    }
     if url.scheme() == "file" {
         return directory(&url.to_file_path().map_err(|()| "write file:///PATH")?);
     }
@@ -53,30 +76,86 @@ fn directory(path: &Path) -> Result<Found, Box<dyn Error>> {
 }
 
 fn cloud(url: &Url) -> Result<Box<dyn ObjectStore>, Box<dyn Error>> {
-    // If the program has chosen a provider already, that one serves.
-    #[expect(
-        deprecated,
-        reason = "`ARCHITECTURE.md` says why the provider is `ring`"
-    )]
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    // The usual retries would hide a failing store for three minutes.
+    // The default retries would hide a failing store for three minutes.
     let retry = RetryConfig {
         max_retries: 3,
         retry_timeout: Duration::from_secs(10),
         ..RetryConfig::default()
     };
-    Ok(match (url.scheme(), url.has_host()) {
-        ("s3", true) => Box::new(s3().with_url(url.as_str()).with_retry(retry).build()?),
+    Ok(match (url.scheme(), url.host_str().is_some_and(is_name)) {
+        ("s3", true) => {
+            check_variables::<AmazonS3ConfigKey>("AWS_")?;
+            let store = s3().with_url(url.as_str()).with_retry(retry);
+            Box::new(store.with_http_connector(Connector).build()?)
+        }
         ("gs", true) => {
+            check_variables::<GoogleConfigKey>("GOOGLE_")?;
             let store = GoogleCloudStorageBuilder::from_env().with_url(url.as_str());
-            Box::new(store.with_retry(retry).build()?)
+            Box::new(
+                store
+                    .with_retry(retry)
+                    .with_http_connector(Connector)
+                    .build()?,
+            )
         }
         ("az", true) => {
+            check_variables::<AzureConfigKey>("AZURE_")?;
             let store = MicrosoftAzureBuilder::from_env().with_url(url.as_str());
-            Box::new(store.with_retry(retry).build()?)
+            Box::new(
+                store
+                    .with_retry(retry)
+                    .with_http_connector(Connector)
+                    .build()?,
+            )
         }
         _ => return Err(KINDS.into()),
     })
+}
+
+/// Checks the environment variables that a store with the configuration keys `K` reads, because
+/// `object_store` panics if it can't build a request from them.
+fn check_variables<K: FromStr>(prefix: &str) -> Result<(), String> {
+    for (name, value) in env::vars_os() {
+        if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
+            && name.starts_with(prefix)
+            && name.to_ascii_lowercase().parse::<K>().is_ok()
+            && let Some(fault) = fault_of_variable(name, value)
+        {
+            return Err(format!("{name} {fault}"));
+        }
+    }
+    Ok(())
+}
+
+/// The result never contains the value, which may be a secret.
+fn fault_of_variable(name: &str, value: &str) -> Option<&'static str> {
+    let has = |parts: &[&str]| parts.iter().any(|it| name.contains(it));
+    if has(&["SERVICE_ACCOUNT_KEY", "CERTIFICATE"]) {
+        None
+    } else if value.contains(char::is_control) {
+        Some("contains a line break or another control character")
+    } else if has(&["ENDPOINT", "BASE_URL"]) && !has(&["USE_"]) {
+        fault_of_endpoint(value)
+    } else if has(&["REGION", "ACCOUNT_NAME"]) && !is_name(value) {
+        Some("may contain only letters, digits, dots, hyphens and underscores")
+    } else {
+        None
+    }
+}
+
+fn fault_of_endpoint(value: &str) -> Option<&'static str> {
+    let is_valid = Url::parse(value).is_ok() && value.parse::<http::Uri>().is_ok();
+    if value.contains(['@', '?']) {
+        Some("must not contain credentials or a query")
+    } else if !is_valid || !(value.starts_with("http://") || value.starts_with("https://")) {
+        Some("must be a URL like https://host:port")
+    } else {
+        None
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    (text.chars()).all(|it| it.is_ascii_alphanumeric() || ".-_".contains(it))
 }
 
 /// Whoever names an endpoint with `http://` means it, as with the tools of AWS.
@@ -86,5 +165,44 @@ fn s3() -> AmazonS3Builder {
     match endpoint.is_some_and(|it| it.starts_with("http://")) {
         true => AmazonS3Builder::from_env().with_allow_http(true),
         false => AmazonS3Builder::from_env(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_in_the_url_are_rejected_and_hidden() {
+        for url in [
+            "s3://user:secret@bucket/prefix",
+            "s3://secret@bucket/prefix",
+            "s3://user:a/secret@bucket/prefix",
+            "s3://user:12/secret@bucket/prefix",
+            "s3://user:secret?a@bucket/prefix",
+            "s3:/user:secret@bucket/prefix",
+            "az://container/prefix?sig=secret",
+            "https://user:secret@host/bucket",
+        ] {
+            let error = store(url).expect_err(url).to_string();
+            assert!(!error.contains("secret"), "{error}");
+        }
+    }
+
+    #[test]
+    fn malformed_variables_are_rejected() {
+        for (name, value, is_valid) in [
+            ("AWS_ENDPOINT_URL", "http://minio:9000", true),
+            ("AWS_ENDPOINT_URL", "minio:9000", false),
+            ("AWS_ENDPOINT_URL", "http://minio:9000 ", false),
+            ("AWS_ENDPOINT_URL", "http://user:secret@minio", false),
+            ("AWS_ACCESS_KEY_ID", "abc\n", false),
+            ("AWS_REGION", "eu central", false),
+            ("AZURE_USE_FABRIC_ENDPOINT", "true", true),
+            ("GOOGLE_SERVICE_ACCOUNT_KEY", "{\n}", true),
+        ] {
+            let fault = fault_of_variable(name, value);
+            assert_eq!(fault.is_none(), is_valid, "{name}={value:?}");
+        }
     }
 }

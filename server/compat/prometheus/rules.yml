@@ -138,4 +138,4 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Nothing was archived since {{ $value | humanizeTimestamp }}: the leader's log says why"
+          summary: "Nothing was archived since {{ $value | humanizeTimestamp }}: the members' logs say why"

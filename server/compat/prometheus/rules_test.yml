@@ -109,4 +109,4 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: little-raft}
             exp_annotations:
-              summary: "Nothing was archived since 1970-01-01 00:04:00 +0000 UTC: the leader's log says why"
+              summary: "Nothing was archived since 1970-01-01 00:04:00 +0000 UTC: the members' logs say why"

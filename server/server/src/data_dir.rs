@@ -10,7 +10,6 @@ use little_raft::builtin::WalStorage;
 use little_raft::storage::Identity;
 use little_raft::{ReplicaId, Storage};
 use rustix::io::Errno;
-use tempfile::TempDir;
 
 const MARK: &str = "This directory is a witness's: little-raft serve --witness\n";
 
@@ -148,15 +147,6 @@ pub(crate) fn make(dir: &Path) -> io::Result<()> {
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.recursive(true).create(dir)
-}
-
-/// Creates a directory in `parent` that only its owner can use, and that is removed when the result is dropped.
-pub(crate) fn temporary(parent: &Path) -> io::Result<TempDir> {
-    let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
-    tempfile::Builder::new()
-        .prefix("little-raft-")
-        .permissions(private)
-        .tempdir_in(parent)
 }
 
 /// Returns the options that open a file, or create it for its owner alone. Its directory may be open to others.

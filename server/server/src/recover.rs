@@ -71,6 +71,10 @@ impl RecoverError {
 /// # Errors
 /// If the cluster can't be recovered from this replica.
 pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
+    // The URL is printed below, so it must not contain a password.
+    if let Some(url) = &args.archive_url {
+        args.key.open(url)?;
+    }
     let log = log_dir(&args.data_dir);
     let survivor = inspect_group(&log)?;
     let mut out = io::stdout().lock();

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::path::{self, PathBuf};
 
+use little_raft_archive::WorkDir;
 use little_raft_archive::args::MomentArgs;
 
 use super::PastDatabase;
@@ -30,7 +31,9 @@ impl ExportOptions {
         let folder = path.parent().filter(|_| !path.exists());
         let folder = folder.ok_or_else(|| format!("{shown} exists already; name a new file"))?;
         let archive = self.moment.open(&self.url)?;
-        let past = PastDatabase::fetch(&archive, name, self.moment.moment(), folder)?;
+        apps_group::show_warnings();
+        let scratch = WorkDir::temporary(folder)?;
+        let past = PastDatabase::fetch(&archive, name, self.moment.moment(), scratch.path())?;
         past.file.as_file().sync_all()?;
         past.file.persist_noclobber(&path)?;
         println!("{shown} has the database `{name}` at {}", past.moment);

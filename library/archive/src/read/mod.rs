@@ -1,7 +1,9 @@
 //! Going back: `choose.rs` finds the snapshot for a moment, `replay.rs` applies the entries after it, and `past.rs` begins a group there.
 
+mod access;
 mod choose;
 mod contents;
+mod load;
 mod past;
 mod replay;
 

@@ -92,7 +92,10 @@ impl<M: StateMachine> Past<M> {
                     members,
                     first: member.replica(),
                 };
-                self.bucket.open_history(Some(origin), revision, headroom)
+                match self.bucket.is_read_only {
+                    true => self.bucket.derive_branch(&origin, revision, headroom),
+                    false => self.bucket.open_history(Some(origin), revision, headroom),
+                }
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Loads a snapshot, and applies the segments after it up to a moment. A missing entry is an error: nothing is ever bridged.
 
 use std::collections::VecDeque;
+use std::{io, iter};
 
 use little_raft::StateMachine;
 use little_raft::export::Replay;
@@ -13,7 +14,6 @@ use crate::bucket::{Bucket, decode};
 use crate::error::{ArchiveError, Result};
 use crate::names::{HistoryId, SegmentName};
 use crate::segment::{End, Segment};
-use crate::snapshot::{Manifest, Parts};
 use crate::time::{moment, nanos};
 
 /// The segments that are fetched at once.
@@ -37,6 +37,27 @@ impl Archive {
     /// If the archive doesn't have the moment, or two histories have it. If the store fails, has another key, or has damaged an object. And
     /// those of the machine.
     pub fn replay<M: StateMachine>(&self, machine: M, wanted: Moment<M>) -> Result<Past<M>> {
+        self.replay_into(iter::once(Ok(machine)), wanted)
+    }
+
+    /// Like [`replay`](Self::replay), but falls back to older snapshots if one is corrupted. `new`
+    /// creates an empty state machine for each attempt, after the previous one was dropped.
+    ///
+    /// # Errors
+    /// Those of [`replay`](Self::replay) and of `new`.
+    pub fn replay_with<M: StateMachine>(
+        &self,
+        new: impl FnMut() -> io::Result<M>,
+        wanted: Moment<M>,
+    ) -> Result<Past<M>> {
+        self.replay_into(iter::repeat_with(new), wanted)
+    }
+
+    fn replay_into<M: StateMachine>(
+        &self,
+        machines: impl Iterator<Item = io::Result<M>>,
+        wanted: Moment<M>,
+    ) -> Result<Past<M>> {
         let Choice {
             from,
             snapshot,
@@ -49,7 +70,7 @@ impl Archive {
             (Moment::Revision(revision, read), _) => Goal::Revision(revision, read),
             _ => Goal::Segment(from.end.name.number),
         };
-        let (mut replay, first) = self.load(machine, from.id, snapshot.path(from.id))?;
+        let (mut replay, first, snapshot) = self.bucket.load_intact(machines, &from, snapshot)?;
         let segments = Segments::from(&self.bucket, from.id, first)?;
         let until = follow(&mut replay, segments, &goal, &from)?;
         if let Goal::Revision(wanted, read) = goal
@@ -72,22 +93,6 @@ impl Archive {
             begun,
             bucket: self.bucket.clone(),
         })
-    }
-
-    /// Loads the snapshot with this manifest. Returns the name of the segment with which the replay goes on.
-    fn load<M: StateMachine>(
-        &self,
-        machine: M,
-        history: HistoryId,
-        object: String,
-    ) -> Result<(Replay<M>, SegmentName)> {
-        let manifest: Manifest = self.bucket.read(&object)?;
-        let stream =
-            Parts::new(self.bucket.clone(), history, manifest.begun).download(manifest.parts);
-        match Replay::begin(machine, manifest.position, stream) {
-            Ok(replay) => Ok((replay, manifest.first)),
-            Err(source) => Err(ArchiveError::Snapshot { object, source }),
-        }
     }
 }
 

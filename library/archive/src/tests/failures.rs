@@ -96,7 +96,8 @@ fn a_store_without_conditional_writes_is_refused() {
 #[test]
 fn a_store_that_hangs_holds_no_stop_up() {
     let (store, archive) = archive();
-    let member = Member::alone(&archive);
+    let mut member = Member::alone(&archive);
+    member.archiver.drain_timeout = Duration::ZERO;
     store.fail(Fault::Slow);
     member.write("one");
     let begun = Instant::now();

@@ -1,8 +1,11 @@
 //! Groups in memory with an archive in memory.
 
+mod archiver;
 mod failures;
 mod histories;
+mod http;
 mod moments;
+mod restores;
 mod retention;
 mod store;
 

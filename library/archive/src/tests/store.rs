@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use async_trait::async_trait;
@@ -26,6 +26,10 @@ pub enum Fault {
     Unconditional,
     /// Each part of a snapshot takes long, and every third other write is refused.
     Unsteady,
+    /// Reading a part of a snapshot fails.
+    PartsUnavailable,
+    /// Objects are listed, but reading them returns "not found".
+    NotFound,
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +37,8 @@ pub struct FaultyStore {
     objects: InMemory,
     fault: Mutex<Fault>,
     writes: AtomicU64,
+    /// The times of the writes that [`Fault::Full`] rejected.
+    pub rejected: Mutex<Vec<Instant>>,
 }
 
 impl FaultyStore {
@@ -96,6 +102,10 @@ impl ObjectStore for FaultyStore {
             }
         }
         if self.fault() == Fault::Full {
+            self.rejected
+                .lock()
+                .expect("not poisoned")
+                .push(Instant::now());
             return Err(generic(io::ErrorKind::StorageFull));
         }
         let options = match self.fault() {
@@ -119,6 +129,12 @@ impl ObjectStore for FaultyStore {
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         self.check()?;
+        if self.fault() == Fault::PartsUnavailable && path.as_ref().contains("/parts/") {
+            return Err(generic(io::ErrorKind::TimedOut));
+        }
+        if self.fault() == Fault::NotFound {
+            return InMemory::new().get_opts(path, options).await;
+        }
         self.objects.get_opts(path, options).await
     }
 

@@ -1,5 +1,7 @@
 //! The leader writes the archive, on a thread of its own. No write of the group ever waits for it.
 
+mod backoff;
+mod monitor;
 mod prune;
 mod segments;
 mod snapshots;
@@ -14,7 +16,10 @@ use std::time::{Duration, Instant};
 
 use little_raft::status::State;
 use little_raft::{Replica, StateMachine};
+use tokio_util::sync::CancellationToken;
 
+use self::backoff::Backoff;
+use self::monitor::Monitor;
 use self::status::Progress;
 pub use self::status::Status;
 use self::task::Task;
@@ -23,13 +28,12 @@ use crate::Archive;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
 
-/// The longest time that the last writes get when an archiver stops.
-const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a stopping archiver waits for a quorum, which may have stopped already.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// How much longer it waits for the store.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time between two looks at whether this replica leads, or whether a flush is done.
 const LOOK: Duration = Duration::from_millis(50);
-/// A follower tries the store after so many times the greatest lag, and then at this interval.
-const FIRST_TRY: u32 = 2;
-const TRY_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// How an archive is written. Give all replicas the same.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +61,8 @@ pub struct Archiver<M: StateMachine> {
     replica: Replica<M>,
     progress: Arc<Progress>,
     task: Task<()>,
+    stopping: CancellationToken,
+    pub(crate) drain_timeout: Duration,
 }
 
 /// All that a writer works with.
@@ -66,6 +72,7 @@ struct Job<M: StateMachine> {
     settings: Settings,
     revision: fn(&M) -> u64,
     progress: Arc<Progress>,
+    stopping: CancellationToken,
 }
 
 impl Archive {
@@ -96,9 +103,10 @@ impl Archive {
         revision: fn(&M) -> u64,
     ) -> Result<Archiver<M>> {
         let (replica, progress) = (replica.clone(), Progress::new(settings.max_lag));
-        let shared = (replica.clone(), progress.clone());
+        let stopping = CancellationToken::new();
+        let shared = (replica.clone(), progress.clone(), stopping.clone());
         let task = Task::start("archive", &self.bucket, move |bucket| {
-            let (replica, progress) = shared;
+            let (replica, progress, stopping) = shared;
             let warnings = progress.clone().warn();
             bucket
                 .runtime
@@ -109,6 +117,7 @@ impl Archive {
                 settings,
                 revision,
                 progress,
+                stopping,
             }
             .run();
         })?;
@@ -116,6 +125,8 @@ impl Archive {
             replica,
             progress,
             task,
+            stopping,
+            drain_timeout: DRAIN_TIMEOUT,
         })
     }
 }
@@ -135,65 +146,119 @@ impl<M: StateMachine> Archiver<M> {
             if begun.elapsed() >= timeout || !leads(&self.replica) {
                 return false;
             }
+            self.progress.wake_up();
             self.task.wake();
             thread::sleep(LOOK / 5);
         }
         true
     }
 
-    /// Archives the last writes, for two seconds at most, and ends. Call it before the replica stops.
+    /// Archives the remaining writes, and stops. Call it after the last write and before the
+    /// replica stops. It gives up with a warning if the store needs more than 17 seconds.
     pub fn stop(&self) {
-        self.flush(STOP_TIMEOUT);
+        if self.stopping.is_cancelled() {
+            return;
+        }
+        let (led, applied) = (leads(&self.replica), self.replica.status().applied);
+        self.flush(FLUSH_TIMEOUT);
+        self.stopping.cancel();
+        self.task.wake();
+        let begun = Instant::now();
+        while !self.task.is_finished() && begun.elapsed() < self.drain_timeout {
+            thread::sleep(LOOK / 5);
+        }
+        if led && !self.progress.has(0, applied) {
+            tracing::warn!("stopping before the last writes are archived");
+        }
         self.task.cancel();
     }
 }
 
 impl<M: StateMachine> Job<M> {
     fn run(&self) {
-        let (mut writer, mut try_at) = (
-            None,
-            Instant::now() + self.lags(FIRST_TRY).min(TRY_INTERVAL),
-        );
-        while !self.bucket.cancel.is_cancelled() {
-            if !leads(&self.replica) {
-                writer = None;
-                self.progress.follows();
-                if try_at <= Instant::now() {
-                    self.try_store();
-                    try_at = Instant::now() + TRY_INTERVAL;
-                }
-                thread::park_timeout(LOOK);
-                continue;
-            }
-            self.progress.leads(self.replica.time());
-            if let Err(error) = self.write(&mut writer) {
-                self.progress.failed(&error);
-                thread::park_timeout(self.interval());
-            }
+        while self.is_running() {
+            self.follow();
+            self.lead();
         }
     }
 
-    /// A follower with wrong settings would otherwise notice them only when it leads, perhaps months later.
-    fn try_store(&self) {
-        match self.bucket.histories() {
-            Ok(_) | Err(ArchiveError::Interrupted(_)) => {}
-            Err(error) => {
-                tracing::warn!("this member could not write the archive if it led: {error}")
+    /// Monitors the archive until this replica leads.
+    fn follow(&self) {
+        self.progress.follows();
+        // It has its own thread, so that a slow request doesn't delay a new leader.
+        let _monitor = Monitor::start(self)
+            .inspect_err(|error| tracing::warn!("cannot monitor the archive: {error}"));
+        while self.is_running() && !leads(&self.replica) {
+            thread::park_timeout(LOOK);
+        }
+    }
+
+    /// Writes the archive for as long as this replica leads.
+    fn lead(&self) {
+        let mut writer = None;
+        let mut backoff = Backoff::for_writer(self.settings.max_lag);
+        while self.is_writing() {
+            self.progress.leads(self.replica.time());
+            let wanted = self.progress.wanted();
+            if let Err(error) = self.write(&mut writer, &mut backoff) {
+                self.progress.failed(&error);
+                // Each flush cuts the backoff short once.
+                self.sleep(backoff.advance(), || self.progress.wanted() != wanted);
             }
+        }
+        // Without a successor, nobody else would archive the last writes.
+        let status = self.replica.status();
+        if status.stopped.is_none()
+            && (status.leader.is_none() || self.stopping.is_cancelled())
+            && let Some(Err(error)) = writer.as_mut().map(Writer::drain)
+            && !matches!(error, ArchiveError::Interrupted(_))
+        {
+            tracing::warn!("the last writes of this leader were not archived: {error}");
         }
     }
 
     /// Writes for as long as this replica leads. After an error, the next attempt begins with what the store has.
-    fn write<'a>(&'a self, former: &mut Option<Writer<'a, M>>) -> Result<()> {
+    fn write<'a>(
+        &'a self,
+        former: &mut Option<Writer<'a, M>>,
+        backoff: &mut Backoff,
+    ) -> Result<()> {
         let writer = Writer::take_over(self, former)?;
         let writer = former.insert(writer);
-        while leads(&self.replica) && !self.bucket.cancel.is_cancelled() {
+        while self.is_writing() {
             let begun = Instant::now();
-            if writer.step()? {
-                thread::park_timeout(self.interval().saturating_sub(begun.elapsed()));
+            let has_caught_up = writer.step()?;
+            backoff.reset();
+            if has_caught_up {
+                let rest = self.interval().saturating_sub(begun.elapsed());
+                self.sleep(rest, || self.progress.take_wake_up());
             }
         }
         Ok(())
+    }
+
+    /// Sleeps for `duration`, until `is_over`, or until this replica stops writing.
+    fn sleep(&self, duration: Duration, is_over: impl Fn() -> bool) {
+        let begun = Instant::now();
+        while begun.elapsed() < duration && self.is_writing() && !is_over() {
+            thread::park_timeout(duration.saturating_sub(begun.elapsed()).min(LOOK));
+        }
+    }
+
+    /// Waits for a read barrier. A stop ends the wait, because there may be no quorum.
+    fn barrier(&self) -> Result<()> {
+        let barrier = self.replica.read_barrier();
+        let passed =
+            (self.bucket).wait(self.stopping.clone().run_until_cancelled_owned(barrier))?;
+        Ok(passed.ok_or(ArchiveError::Interrupted("the archiver stops"))??)
+    }
+
+    fn is_running(&self) -> bool {
+        !self.stopping.is_cancelled() && !self.bucket.cancel.is_cancelled()
+    }
+
+    fn is_writing(&self) -> bool {
+        self.is_running() && leads(&self.replica)
     }
 
     fn lags(&self, count: u32) -> Duration {

@@ -29,7 +29,7 @@ impl<M: StateMachine> Job<M> {
     /// Writes a segment without entries. It says that the chain goes on from what is applied now.
     pub(super) fn mark_gap(&self, history: &History, name: SegmentName) -> Result<End> {
         let now = self.replica.time();
-        self.bucket.wait(self.replica.read_barrier())??;
+        self.barrier()?;
         let status = self.replica.status();
         let index = status.applied.min(status.durable);
         let last = match self.entries(index, 0) {

@@ -7,11 +7,11 @@ use crate::segment::End;
 use crate::time::{Utc, moment};
 
 /// The archive is behind after so many times the greatest lag. One slow call is no reason for a warning.
-const PATIENCE: u32 = 5;
+pub(super) const PATIENCE: u32 = 5;
 /// The time after which a warning is repeated.
-const REMINDER: Duration = Duration::from_secs(300);
+pub(super) const REMINDER: Duration = Duration::from_secs(300);
 
-/// The state of an [`Archiver`](crate::Archiver). Only the leader writes, so only it knows.
+/// The state of an [`Archiver`](crate::Archiver). The leader writes, and followers monitor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
@@ -20,7 +20,7 @@ pub struct Status {
     /// The moment up to which all is archived, if that is more than five times the greatest lag ago. If a new leader can't read the store, this is
     /// the moment at which it was elected.
     pub behind_since: Option<SystemTime>,
-    /// The time of the newest snapshot since the last gap.
+    /// The time of the newest snapshot since the last gap. Only the leader reports it.
     pub last_snapshot: Option<SystemTime>,
     /// The last error since the archive was up to date. It may name the store's address.
     pub error: Option<String>,
@@ -42,6 +42,10 @@ struct Known {
     restorable: (u64, u64),
     /// The moment that a user waits for.
     wanted: u64,
+    /// Whether a flush has requested another step of the writer.
+    is_woken: bool,
+    /// The time since which a follower has found entries missing from the archive.
+    missing_since: Option<u64>,
     last_snapshot: Option<u64>,
     error: Option<String>,
 }
@@ -59,9 +63,10 @@ impl Progress {
         let is_behind = known
             .fresh_at
             .is_some_and(|it| it.elapsed() > self.patience);
+        let behind_since = is_behind.then_some(known.complete_until);
         Status {
             is_writer: known.fresh_at.is_some(),
-            behind_since: is_behind.then(|| moment(known.complete_until)),
+            behind_since: behind_since.or(known.missing_since).map(moment),
             last_snapshot: known.last_snapshot.map(moment),
             error: known.error.clone(),
         }
@@ -71,9 +76,16 @@ impl Progress {
         *self.known() = Known::default();
     }
 
+    /// Records a follower's finding: since when the archive lags, and why.
+    pub fn observed(&self, lag: Option<(u64, String)>) {
+        let mut known = self.known();
+        (known.missing_since, known.error) = lag.unzip();
+    }
+
     pub fn leads(&self, now: u64) {
         let mut known = self.known();
         if known.fresh_at.is_none() {
+            (known.missing_since, known.error) = (None, None);
             (known.fresh_at, known.complete_until) = (Some(Instant::now()), now);
         }
     }
@@ -106,6 +118,14 @@ impl Progress {
         self.known().wanted
     }
 
+    pub fn wake_up(&self) {
+        self.known().is_woken = true;
+    }
+
+    pub fn take_wake_up(&self) -> bool {
+        std::mem::take(&mut self.known().is_woken)
+    }
+
     /// The time alone would not do: after a restart, the group's clock may be behind the archive.
     pub fn has(&self, time: u64, index: u64) -> bool {
         let (until, last) = self.known().restorable;
@@ -118,7 +138,7 @@ impl Progress {
         loop {
             tokio::time::sleep((self.patience / PATIENCE).max(Duration::from_millis(10))).await;
             let status = self.status();
-            let Some(since) = status.behind_since else {
+            let Some(since) = status.behind_since.filter(|_| status.is_writer) else {
                 if warned.take().is_some() && status.is_writer {
                     tracing::info!("the archive is up to date again");
                 }

@@ -40,7 +40,7 @@ impl<M: StateMachine> Job<M> {
 
     fn kinship(&self, history: &History, end: &End) -> Result<Kinship> {
         // After the barrier, this replica has applied all that an earlier leader can have archived.
-        self.bucket.wait(self.replica.read_barrier())??;
+        self.barrier()?;
         let (position, time) = end.last;
         let is_ahead = position.index > self.replica.status().applied;
         let is_related = self

@@ -35,6 +35,10 @@ impl<T> Task<T> {
         Some(thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
+    pub fn is_finished(&self) -> bool {
+        self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
     pub fn wake(&self) {
         self.thread.iter().for_each(|it| it.thread().unpark());
     }

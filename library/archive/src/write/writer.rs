@@ -3,13 +3,14 @@
 //! Invariants: only committed entries are archived. A segment is created only if its name is free, so a chain never forks. A snapshot gets its
 //! manifest only after the chain has reached the time at which its last part was stored.
 
+use std::thread;
 use std::time::Instant;
 
 use little_raft::StateMachine;
 use little_raft::export::ExportError;
 
-use super::Job;
 use super::snapshots::Snapshots;
+use super::{Job, LOOK};
 use crate::error::{ArchiveError, Result};
 use crate::history::History;
 use crate::segment::{End, Segment};
@@ -88,8 +89,14 @@ impl<'a, M: StateMachine> Writer<'a, M> {
     fn append(&mut self) -> Result<bool> {
         self.check()?;
         // After the barrier, all is applied here that was acknowledged before `now`.
-        let (job, now) = (self.job, self.job.replica.time());
-        job.bucket.wait(job.replica.read_barrier())??;
+        let now = self.job.replica.time();
+        self.job.barrier()?;
+        self.append_applied(now)
+    }
+
+    /// Writes a segment of applied entries, which must include all acknowledged before `now`.
+    fn append_applied(&mut self, now: u64) -> Result<bool> {
+        let job = self.job;
         let applied = job.replica.status().applied;
         let entries = match job.entries(self.end.last.0.index + 1, SEGMENT_BYTES_MAX) {
             Err(ArchiveError::Export(ExportError::Compacted(_))) => {
@@ -118,6 +125,22 @@ impl<'a, M: StateMachine> Writer<'a, M> {
         )?;
         self.end = job.create(&self.history, Segment { end, entries })?;
         Ok(has_caught_up)
+    }
+
+    /// Archives all applied entries. This needs no quorum, because they are committed. Without a
+    /// read barrier, a segment can only end at the time of its last entry.
+    pub fn drain(&mut self) -> Result<()> {
+        let applied = self.job.replica.status().applied;
+        while self.end.last.0.index < applied {
+            let before = self.end.name;
+            self.append_applied(0)?;
+            if self.end.name == before {
+                // The next entry is not yet durable on this replica.
+                thread::park_timeout(LOOK);
+            }
+        }
+        self.tell_progress();
+        Ok(())
     }
 
     /// Goes on behind the entries that the log has lost.

@@ -8,7 +8,7 @@ use little_raft_archive::args::KeyArgs;
 use little_raft_archive::{Archive, HistoryId, time};
 use little_raft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
-use super::command::print;
+use super::command::{print, show_warnings};
 use super::{PastArgs, PastError, SnapshotError, deletions};
 use crate::status::refused;
 
@@ -69,6 +69,7 @@ pub struct UrlArgs {
 /// # Errors
 /// If the command failed; the error says why.
 pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), SnapshotError> {
+    show_warnings();
     match command {
         ArchiveCommand::List {
             url,
@@ -103,7 +104,9 @@ pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), Snap
             if request.revision > 0 && moment.moment.at.is_none() {
                 moment.revision = moment.revision.or(Some(request.revision.unsigned_abs()));
             }
-            let store = moment.replay(&archive.archive_url, None, &env::temp_dir())?;
+            let archive = moment.moment.open(&archive.archive_url);
+            let store =
+                moment.replay(&archive.map_err(PastError::from)?, None, &env::temp_dir())?;
             let read = store.past.machine().reader().range(&request);
             let (page, revision) = read.map_err(|it| ClientError::from(refused(it)))?;
             eprintln!("{}", store.describe());

@@ -89,6 +89,7 @@ impl SnapshotError {
 /// # Errors
 /// If the command failed; the error says why.
 pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), SnapshotError> {
+    show_warnings();
     match command {
         SnapshotCommand::Save(args) => {
             save(connection, &args)?;
@@ -98,12 +99,25 @@ pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), Snap
             let backup = Backup::open(&args).map_err(|error| of(&args.file, error))?;
             print_content(connection, &backup.content)
         }
-        SnapshotCommand::Restore(args) if args.dry_run => print(&format!(
+        SnapshotCommand::Restore(args) if args.access.dry_run => print(&format!(
             "can be restored: {}; nothing was changed\n",
             super::check(&args)?
         )),
         SnapshotCommand::Restore(args) => print(&restored(&restore(&args)?)),
     }
+}
+
+/// Prints the archive's warnings, such as retries and skipped snapshots.
+pub(super) fn show_warnings() {
+    let subscriber = tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::WARN)
+        .with_writer(io::stderr)
+        .log_internal_errors(false)
+        .with_ansi(false)
+        .with_target(false)
+        .without_time();
+    // This fails only if a subscriber is installed already.
+    drop(subscriber.try_init());
 }
 
 /// Saves a backup. The file has a temporary name until it is complete and checked.
@@ -188,10 +202,16 @@ fn restored(restored: &Restored) -> String {
         Origin::Backup => (same_file, ""),
         Origin::Etcd => (same_file, REVISIONS_CONTINUE),
         Origin::Archive { moment, history } => {
+            let how = match history {
+                Some(history) => format!("`--history {history}` in place of a moment"),
+                None => {
+                    "--read-only and the same point in time. All must print the same cluster id"
+                        .into()
+                }
+            };
             let next = format!(
                 "It has the keys of {moment}.\n\
-                 Each other member needs its own restore, with its name, peer URL and data directory, and with `--history {history}` in \
-                 place of a moment.\n\
+                 Each other member needs its own restore, with its name, peer URL and data directory, and with {how}.\n\
                  Once all are restored, start them with the flags that they had"
             );
             (

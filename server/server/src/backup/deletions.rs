@@ -11,14 +11,14 @@ use std::time::{Duration, SystemTime};
 use little_raft::state_machine::{LibraryState, Stager};
 use little_raft::{Entry, Position, StateMachine};
 use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, Moment};
+use little_raft_archive::{Archive, Moment, WorkDir};
 use little_raft_cli::progress;
 use prost::Message;
 
 use super::PastError;
 use crate::command::Command;
 use crate::command::command::Kind;
-use crate::data_dir::{store_file, temporary};
+use crate::data_dir::store_file;
 use crate::store::{Store, StoreView};
 
 /// The most deletions that are shown. A cluster may delete single keys all the time.
@@ -42,7 +42,7 @@ struct Watched {
 
 /// Returns a list of the largest deletions since a time, oldest first.
 pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, PastError> {
-    let dir = temporary(&env::temp_dir()).map_err(PastError::Directory)?;
+    let dir = WorkDir::temporary(&env::temp_dir()).map_err(PastError::Directory)?;
     let (store, largest) = (Store::open(&store_file(dir.path()))?, BTreeSet::new());
     let _sign = progress::busy("replaying");
     let past = archive.since(since).replay(

@@ -2,17 +2,16 @@
 
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::Path;
-use std::thread;
+use std::{fs, thread};
 
 use clap::Args;
 use little_raft::{Snapshot, StateMachine};
 use little_raft_archive::args::MomentArgs;
 use little_raft_archive::time::Utc;
-use little_raft_archive::{ArchiveError, HistoryId, Moment, Past};
+use little_raft_archive::{Archive, ArchiveError, HistoryId, Moment, Past, WorkDir};
 use little_raft_cli::progress;
-use tempfile::TempDir;
 
-use crate::data_dir::store_file;
+use crate::data_dir::{self, store_file};
 use crate::store::{Store, StoreError};
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -46,7 +45,7 @@ pub enum PastError {
 /// A store at a moment. Its file is removed when this is dropped.
 pub(super) struct PastStore {
     pub past: Past<Store>,
-    _dir: TempDir,
+    _dir: WorkDir,
 }
 
 impl PastArgs {
@@ -57,19 +56,27 @@ impl PastArgs {
     /// Replays the chosen moment, or the beginning of a restored history. The temporary directory is made in `parent`.
     pub(super) fn replay(
         &self,
-        url: &str,
+        archive: &Archive,
         begin_of: Option<HistoryId>,
         parent: &Path,
     ) -> Result<PastStore, PastError> {
-        let archive = self.moment.open(url)?;
         let moment = match (begin_of, self.revision) {
             (Some(history), _) => Moment::BeginOf(history),
             (None, Some(revision)) => Moment::Revision(revision, Store::revision),
             (None, None) => self.moment.moment(),
         };
-        let dir = crate::data_dir::temporary(parent).map_err(PastError::Directory)?;
+        let dir = WorkDir::temporary(parent).map_err(PastError::Directory)?;
         let _sign = progress::busy("replaying");
-        let past = archive.replay(Store::open(&store_file(dir.path()))?, moment)?;
+        let attempt = dir.path().join("store");
+        let new = || {
+            // An attempt with a corrupted snapshot leaves its files behind.
+            if attempt.exists() {
+                fs::remove_dir_all(&attempt)?;
+            }
+            data_dir::make(&attempt)?;
+            Store::open(&store_file(&attempt)).map_err(io::Error::other)
+        };
+        let past = archive.replay_with(new, moment)?;
         Ok(PastStore { past, _dir: dir })
     }
 }

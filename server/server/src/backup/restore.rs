@@ -10,13 +10,14 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{env, io};
 
 use clap::Args;
 use little_raft::recovery::{Restoration, restore_group};
 use little_raft::{ReplicaId, StateMachine};
-use little_raft_archive::{Branch, HistoryId};
+use little_raft_archive::args::AccessArgs;
+use little_raft_archive::{Branch, HistoryId, WorkDir};
 
 use super::bump::{self, BUMP, BUMP_MAX};
 use super::{Backup, BackupArgs, PastArgs, PastError};
@@ -50,9 +51,9 @@ pub struct RestoreArgs {
     /// History that the restore of the first member has opened and printed. The other members get it in place of a moment.
     #[arg(long, value_name = "ID", conflicts_with_all = ["at", "revision", "from_history"])]
     pub history: Option<HistoryId>,
-    /// Only prove that the restore works: read and check all that it needs, and change nothing.
-    #[arg(long)]
-    pub dry_run: bool,
+    /// Whether to write the data directory and the archive.
+    #[command(flatten)]
+    pub access: AccessArgs,
 }
 
 impl RestoreArgs {
@@ -68,6 +69,11 @@ impl RestoreArgs {
             }
             url => Ok(url),
         }
+    }
+
+    fn data_dir(&self) -> PathBuf {
+        let default = || self.member.default_data_dir();
+        self.data_dir.clone().unwrap_or_else(default)
     }
 
     fn of_file(&self, source: io::Error) -> RestoreError {
@@ -145,24 +151,20 @@ pub enum Origin {
     Archive {
         /// The moment, in words.
         moment: String,
-        /// The history of the new cluster.
-        history: HistoryId,
+        /// The history of the new cluster, unless the archive is read-only.
+        history: Option<HistoryId>,
     },
 }
 
-/// Reads and checks all that a restore needs, and says what it would bring back.
+/// Runs the whole restore in a temporary directory, and describes what it would bring back.
 ///
 /// # Errors
-/// If the backup or the moment can't be restored.
+/// Those of [`restore`].
 pub fn check(args: &RestoreArgs) -> Result<String, RestoreError> {
-    let Some(url) = args.archive_url()? else {
-        let backup = Backup::open(&args.backup).map_err(|it| args.of_file(it))?;
-        return Ok(format!("revision {}", backup.content.summary.revision));
-    };
-    Ok(args
-        .moment
-        .replay(url, args.history, &env::temp_dir())?
-        .describe())
+    let mut args = args.clone();
+    args.access.dry_run = true;
+    let (_, _, content) = build(&args, WorkDir::near)?;
+    Ok(content)
 }
 
 /// Creates a data directory from a backup.
@@ -171,34 +173,46 @@ pub fn check(args: &RestoreArgs) -> Result<String, RestoreError> {
 /// If there is something in the data directory, or it can't be created from this backup with these settings. A failed
 /// restore leaves no data directory.
 pub fn restore(args: &RestoreArgs) -> Result<Restored, RestoreError> {
+    let (unfinished, restored, _) = build(args, begin)?;
+    finish(&unfinished.keep(), &restored.data_dir)?;
+    Ok(restored)
+}
+
+/// Restores the member into the directory that `work_dir` creates for its data directory. Also
+/// returns a description of the content.
+fn build(
+    args: &RestoreArgs,
+    work_dir: fn(&Path) -> io::Result<WorkDir>,
+) -> Result<(WorkDir, Restored, String), RestoreError> {
     let (own, members) = args.member.initial_members()?;
-    let default_dir = || args.member.default_data_dir();
-    let data_dir = args.data_dir.clone().unwrap_or_else(default_dir);
     let member = |state: &str| {
         let members = members.iter().map(|it| (it.id, &it.peer_address));
         Restoration::new(own.id, members, state).cluster_token(&args.member.initial_cluster_token)
     };
-    let url = args.archive_url()?;
-    let unfinished = begin(&data_dir)?;
-    let made = match url {
-        Some(url) => from_archive(args, url, member(""), &unfinished),
-        None => from_file(args, member, &unfinished),
-    };
-    // The first error says what went wrong.
-    let (cluster, revision, origin) =
-        made.inspect_err(|_| drop(fs::remove_dir_all(&unfinished)))?;
-    finish(&unfinished, &data_dir)?;
-    Ok(Restored {
+    let (url, data_dir) = (args.archive_url()?, args.data_dir());
+    if holds_something(&data_dir) {
+        return Err(RestoreError::Exists(data_dir));
+    }
+    let dir = work_dir(&data_dir).map_err(|source| RestoreError::DataDir {
+        path: data_dir.clone(),
+        source,
+    })?;
+    let (cluster, revision, origin, content) = match url {
+        Some(url) => from_archive(args, url, member(""), dir.path()),
+        None => from_file(args, member, dir.path()),
+    }?;
+    let restored = Restored {
         id: own.id,
         cluster,
         data_dir,
         revision,
         origin,
-    })
+    };
+    Ok((dir, restored, content))
 }
 
-/// The new cluster's id, its first revision, and the origin of its data.
-type Made = (u64, i64, Origin);
+/// The new cluster's id, its first revision, the origin of its data, and a description of it.
+type Made = (u64, i64, Origin, String);
 
 fn from_file(
     args: &RestoreArgs,
@@ -218,6 +232,7 @@ fn from_file(
         cluster,
         revision,
         bump.map_or(Origin::Etcd, |_| Origin::Backup),
+        format!("revision {}", summary.revision),
     ))
 }
 
@@ -227,7 +242,10 @@ fn from_archive(
     member: Restoration,
     dir: &Path,
 ) -> Result<Made, RestoreError> {
-    let old = args.moment.replay(url, args.history, dir)?;
+    let archive = args.moment.moment.open(url);
+    let archive = archive.and_then(|it| args.access.apply(it, args.history.is_none()));
+    let archive = archive.map_err(PastError::from)?;
+    let old = args.moment.replay(&archive, args.history, dir)?;
     let headroom = args.bump_revision.unwrap_or(BUMP);
     let branch = old.past.branch(&member, old.revision(), headroom);
     let Branch {
@@ -237,11 +255,13 @@ fn from_archive(
     let raise = bump::raise(revision.saturating_sub(old.revision()));
     let member = member.cluster_id(history.0).first_command(raise);
     let cluster = make(args, dir, &member, |store| old.copy_into(store))?;
-    let moment = old.describe();
+    let (moment, history) = (old.describe(), Some(history));
+    let history = history.filter(|_| args.history.is_some() || !args.access.read_only);
     Ok((
         cluster,
         revision.cast_signed(),
         Origin::Archive { moment, history },
+        old.describe(),
     ))
 }
 
@@ -255,12 +275,19 @@ fn make(
     let cluster = restore_group(log_dir(dir), member)?;
     let (mut store, (position, library)) = (Store::open(&store_file(dir))?, member.machine_at());
     let filled = fill(&mut store).and_then(|()| store.commit(position, &library));
-    filled.map_err(|it| args.of_file(it))?;
+    filled.map_err(|source| match source.kind() {
+        io::ErrorKind::InvalidData => args.of_file(source),
+        // A full disk is not the backup's fault.
+        _ => RestoreError::DataDir {
+            path: args.data_dir(),
+            source,
+        },
+    })?;
     Ok(cluster)
 }
 
 /// Creates the temporary directory. The files of an earlier attempt are removed.
-fn begin(data_dir: &Path) -> Result<PathBuf, RestoreError> {
+fn begin(data_dir: &Path) -> io::Result<WorkDir> {
     let unfinished = match data_dir.exists() {
         true => data_dir.join(RESTORING),
         false => {
@@ -270,20 +297,10 @@ fn begin(data_dir: &Path) -> Result<PathBuf, RestoreError> {
             name.into()
         }
     };
-    if holds_something(data_dir) {
-        return Err(RestoreError::Exists(data_dir.into()));
-    }
-    let made = match fs::remove_dir_all(&unfinished) {
+    WorkDir::create(|| match fs::remove_dir_all(&unfinished) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => data_dir::make(&unfinished),
-    };
-    match made {
-        Ok(()) => Ok(unfinished),
-        Err(source) => Err(RestoreError::DataDir {
-            path: unfinished,
-            source,
-        }),
-    }
+        _ => data_dir::make(&unfinished).map(|()| unfinished),
+    })
 }
 
 /// Returns whether somebody may need what is in the directory. If it can't be read, that counts as well.

@@ -1,4 +1,4 @@
-//! The metrics of the archive. Only the leader writes it, so they are 0 on other members.
+//! The metrics of the archive. Every member reports its lag, and only the leader reports the rest.
 
 use std::time::SystemTime;
 

@@ -1,9 +1,12 @@
 //! The archive with real processes, in a directory. `.ci/archive` does more with an S3 server.
 
 use std::fs;
+use std::net::TcpListener;
+use std::process::Command;
 use std::time::SystemTime;
 
 use little_raft_archive::time::Utc;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::backup::{identity, remove_data, said};
 use crate::common::{Folder, Server, free_port, http};
@@ -124,9 +127,17 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
         assert_eq!(value.as_deref(), Ok("good\n"));
     }
     let before = archive.look(&["list"]).expect("it is listed");
-    let proof = archive
-        .restore(&three[0], &["--at", &good, "--dry-run"])
-        .expect("it is there");
+    let in_use = archive.restore(&three[0], &["--at", &good, "--dry-run"]);
+    assert!(in_use.is_err_and(|it| it.contains("isn't empty")));
+    let dry_run = [
+        "snapshot",
+        "restore",
+        &archive.url,
+        "--at",
+        &good,
+        "--dry-run",
+    ];
+    let proof = ended(&[&dry_run, &archive.flags()[2..4]].concat()).expect("it is there");
     assert!(
         proof.starts_with(&format!(
             "can be restored: revision {good_revision} at {good}"
@@ -297,6 +308,53 @@ fn mistakes_are_told_and_leave_nothing_behind() {
     ] {
         let refused = ended(args).expect_err(says);
         assert!(refused.contains(says), "{refused}");
+    }
+}
+
+#[test]
+fn read_only_restore_starts_a_cluster_without_writing_the_archive() {
+    let archive = Archive::new();
+    let mut three = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&three), "value");
+    three.iter_mut().for_each(Server::kill);
+    let before = archive.look(&["list"]);
+    for server in &three {
+        remove_data(server);
+        archive.restore(server, &["--read-only"]).expect("restore");
+    }
+    assert_eq!(archive.look(&["list"]), before);
+    three.iter_mut().for_each(Server::restart);
+    for server in &three {
+        assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nvalue\n");
+    }
+}
+
+#[test]
+fn interrupt_removes_the_temporary_directory() {
+    // This store accepts connections and never responds.
+    let store = TcpListener::bind("127.0.0.1:0").expect("bind");
+    let endpoint = format!("http://{}", store.local_addr().expect("address"));
+    for args in [
+        &["archive", "get", "key", "--archive-url=s3://bucket"][..],
+        &["archive", "deletions", "--archive-url=s3://bucket"],
+        &["snapshot", "restore", "s3://bucket"],
+        &["snapshot", "restore", "s3://bucket", "--dry-run"],
+    ] {
+        let folder = Folder::new();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
+        command.args(args).current_dir(&folder.0).env_clear();
+        command
+            .env("TMPDIR", &folder.0)
+            .env("AWS_ENDPOINT_URL", &endpoint);
+        let mut child = command
+            .env("AWS_SKIP_SIGNATURE", "true")
+            .spawn()
+            .expect("spawn");
+        let files = || fs::read_dir(&folder.0).expect("list").count();
+        until("the temporary directory", || files() > 0);
+        kill_process(Pid::from_child(&child), Signal::INT).expect("signal");
+        let status = child.wait().expect("wait");
+        assert_eq!((status.code(), files()), (Some(130), 0), "{args:?}");
     }
 }
 

@@ -1,0 +1,64 @@
+//! Restores that leave the archive unchanged: dry runs, and restores from a read-only store.
+
+use little_raft::Codec;
+use object_store::PutMode;
+use ring::digest::{SHA256, digest};
+
+use crate::Archive;
+use crate::bucket::Bucket;
+use crate::error::{ArchiveError, Result};
+use crate::history::{Branch, Origin};
+use crate::names::{HISTORIES, HistoryId};
+
+impl Archive {
+    /// Makes restores work without write access, by not recording the new cluster's history.
+    ///
+    /// Restore every member to the same [`Moment`](crate::Moment). The cluster id is derived from
+    /// the restored state, so members with different states reject each other.
+    pub fn read_only(mut self) -> Self {
+        self.bucket.is_read_only = true;
+        self
+    }
+
+    /// Makes restores run all their checks, but skip writing the new cluster's history. Discard
+    /// the restored directory afterwards.
+    pub fn dry_run(mut self) -> Self {
+        self.bucket.is_dry_run = true;
+        self
+    }
+
+    /// Checks that a restore can write its history, by creating and deleting an empty object. Call
+    /// it before a long replay. It does nothing if the archive is [read-only](Self::read_only).
+    ///
+    /// # Errors
+    /// If the store fails, or rejects the write.
+    pub fn check_writable(&self) -> Result<()> {
+        let bucket = &self.bucket;
+        // A mistyped URL must not create a directory.
+        if bucket.is_read_only || bucket.folders("")?.is_empty() {
+            return Ok(());
+        }
+        let name = format!("{HISTORIES}/write-check");
+        let written = bucket.write(&name, &[], PutMode::Create);
+        written.map_err(|error| ArchiveError::NotWritable(error.into()))?;
+        // A restore doesn't need permission to delete, and readers ignore the object.
+        if let Err(error) = bucket.delete([name.clone()]) {
+            tracing::warn!("the empty object {name} remains in the archive: {error}");
+        }
+        Ok(())
+    }
+}
+
+impl Bucket {
+    /// Returns the same branch for all members that are restored to the same state.
+    pub fn derive_branch(&self, origin: &Origin, revision: u64, headroom: u64) -> Result<Branch> {
+        // The ends of the histories are left out, because they may advance between two restores.
+        let starts = self.histories()?.into_iter().map(|it| it.revision);
+        let revision = starts.fold(revision, u64::max).saturating_add(headroom);
+        let state = vec![origin.history.0, origin.index, origin.members, revision];
+        let mut id = [0; 8];
+        id.copy_from_slice(&digest(&SHA256, &state.to_bytes()).as_ref()[..8]);
+        let id = HistoryId(u64::from_le_bytes(id));
+        Ok(Branch { id, revision })
+    }
+}

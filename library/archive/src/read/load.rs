@@ -1,0 +1,62 @@
+//! Loads the snapshot from which a replay starts, or an older one if it is corrupted.
+
+use std::io;
+
+use little_raft::StateMachine;
+use little_raft::export::Replay;
+
+use super::choose::Candidate;
+use crate::bucket::Bucket;
+use crate::error::{ArchiveError, Result};
+use crate::names::{HistoryId, SegmentName, SnapshotName};
+use crate::snapshot::{Manifest, Parts};
+
+impl Bucket {
+    /// Loads the newest intact snapshot up to `newest`. Each attempt consumes one of `machines`.
+    /// Also returns the first segment to replay, and the snapshot that was used.
+    pub(super) fn load_intact<M: StateMachine>(
+        &self,
+        machines: impl Iterator<Item = io::Result<M>>,
+        from: &Candidate,
+        newest: SnapshotName,
+    ) -> Result<(Replay<M>, SegmentName, SnapshotName)> {
+        let snapshots = from.snapshots.iter().rev().filter(|it| **it <= newest);
+        let mut corruption = None;
+        for (snapshot, machine) in snapshots.zip(machines) {
+            if let Some(error) = &corruption {
+                tracing::warn!("falling back to an older snapshot: {error}");
+            }
+            match self.load(machine?, from.id, *snapshot) {
+                Ok((replay, first)) => return Ok((replay, first, *snapshot)),
+                Err(error) if is_corruption(&error) => corruption = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        Err(corruption.unwrap_or_else(|| ArchiveError::Empty(self.url.to_string())))
+    }
+
+    fn load<M: StateMachine>(
+        &self,
+        machine: M,
+        history: HistoryId,
+        snapshot: SnapshotName,
+    ) -> Result<(Replay<M>, SegmentName)> {
+        let object = snapshot.path(history);
+        let manifest: Manifest = self.read(&object)?;
+        let stream = Parts::new(self.clone(), history, manifest.begun).download(manifest.parts);
+        let replay = Replay::begin(machine, manifest.position, stream).map_err(|error| {
+            // An error of the download is returned unchanged.
+            let download = error.downcast();
+            download.unwrap_or_else(|source| ArchiveError::Snapshot { object, source })
+        })?;
+        Ok((replay, manifest.first))
+    }
+}
+
+/// Returns whether the snapshot itself is at fault, rather than the store or the local disk.
+fn is_corruption(error: &ArchiveError) -> bool {
+    match error {
+        ArchiveError::Snapshot { source, .. } => source.kind() == io::ErrorKind::InvalidData,
+        error => matches!(error, ArchiveError::Damaged { .. }),
+    }
+}

@@ -1,0 +1,145 @@
+//! The timeout and the retries of one request to the store.
+
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
+
+/// The longest error message of a store, in characters. Some stores repeat the whole request.
+const REASON_CHARS_MAX: usize = 400;
+/// The first and the longest backoff.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(8);
+
+tokio::task_local! {
+    static ATTEMPT: Arc<Attempt>;
+}
+
+/// The limits of a request. Its total duration is unlimited, because the link may be slow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeouts {
+    /// An attempt fails if it transfers nothing for this long.
+    pub idle: Duration,
+    /// Transient failures are retried for this long after the first one.
+    pub retry: Duration,
+}
+
+/// The state of a running attempt, which the HTTP client updates.
+pub(crate) struct Attempt {
+    progressed_at: Mutex<Instant>,
+    is_transient: AtomicBool,
+}
+
+impl Timeouts {
+    pub const HTTP: Self = Self {
+        idle: Duration::from_secs(60),
+        retry: Duration::from_secs(120),
+    };
+    /// For directories and custom stores, whose uploads report no progress.
+    pub const OTHER: Self = Self {
+        idle: Duration::from_secs(300),
+        retry: Duration::ZERO,
+    };
+
+    /// Runs a request, with exponential backoff after transient failures. Calls `retrying` before
+    /// each retry.
+    pub async fn run<T, F: Future<Output = object_store::Result<T>>>(
+        self,
+        request: impl Fn() -> F,
+        retrying: impl Fn(&str),
+    ) -> Result<T, String> {
+        let (mut failed_at, mut backoff) = (None, BACKOFF_MIN);
+        loop {
+            let attempt = Attempt::new();
+            let reason = match attempt.run(request(), self.idle).await {
+                Ok(value) => return Ok(value),
+                Err(reason) => reason,
+            };
+            let is_expired = failed_at.get_or_insert_with(Instant::now).elapsed() >= self.retry;
+            if is_expired || !attempt.is_transient.load(Ordering::Relaxed) {
+                return Err(reason);
+            }
+            retrying(&reason);
+            sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+}
+
+impl Attempt {
+    fn new() -> Arc<Self> {
+        Arc::new(Self {
+            progressed_at: Mutex::new(Instant::now()),
+            is_transient: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns the attempt that is being polled, or a detached one.
+    pub fn current() -> Arc<Self> {
+        ATTEMPT.try_with(Arc::clone).unwrap_or_else(|_| Self::new())
+    }
+
+    /// Restarts the idle timeout.
+    pub fn progress(&self) {
+        let progressed_at = self.progressed_at.lock();
+        *progressed_at.unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    }
+
+    /// Records whether the latest HTTP exchange failed in a way that a retry may fix.
+    pub fn set_transient(&self, is_transient: bool) {
+        self.is_transient.store(is_transient, Ordering::Relaxed);
+    }
+
+    fn progressed_at(&self) -> Instant {
+        let progressed_at = self.progressed_at.lock();
+        *progressed_at.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn run<T>(
+        self: &Arc<Self>,
+        request: impl Future<Output = object_store::Result<T>>,
+        idle: Duration,
+    ) -> Result<T, String> {
+        // `object_store` logs each of its own retries, and panics on credentials that are not
+        // valid in an HTTP header. Those from files and metadata services can't be checked earlier.
+        let request = AssertUnwindSafe(request.with_subscriber(NoSubscriber::default()));
+        let mut request = pin!(ATTEMPT.scope(self.clone(), request.catch_unwind()));
+        while self.progressed_at().elapsed() < idle {
+            if let Ok(result) = timeout_at(self.progressed_at() + idle, &mut request).await {
+                let panicked = "the client panicked; check the endpoint and the credentials";
+                return result.map_err(|_| panicked)?.map_err(|it| explain(&it));
+            }
+        }
+        self.set_transient(true);
+        Err(format!("no data was transferred for {idle:?}"))
+    }
+}
+
+/// Returns the words of an error in one line, with its first cause, and with advice where the words give none.
+pub(crate) fn explain(error: &(dyn std::error::Error + 'static)) -> String {
+    let whole = error.to_string();
+    let words = whole.split_whitespace().collect::<Vec<_>>().join(" ");
+    let mut text: String = words.chars().take(REASON_CHARS_MAX).collect();
+    let causes = std::iter::successors(Some(error), |it| it.source());
+    if let Some(cause) = causes
+        .last()
+        .map(ToString::to_string)
+        .filter(|it| !whole.contains(it))
+    {
+        text += &format!(": {cause}");
+    }
+    // Without credentials, the client asks the cloud's own machine for some, at this address.
+    if ["169.254.169.254", "403 Forbidden", "401 Unauthorized"]
+        .iter()
+        .any(|it| whole.contains(it))
+    {
+        text += "; are the credentials set, and right? For S3, they are AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+    }
+    text
+}

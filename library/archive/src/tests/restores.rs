@@ -1,0 +1,118 @@
+//! Restores from a store that fails, is read-only, or has corrupted objects.
+
+use little_raft::recovery::Restoration;
+use object_store::ObjectStoreExt;
+
+use super::store::Fault;
+use super::*;
+
+/// Returns an archive with at least two snapshots, and its final state.
+fn with_snapshots() -> (Arc<FaultyStore>, Archive, List) {
+    let (store, archive) = archive();
+    let often = Settings {
+        snapshot_interval: Duration::ZERO,
+        ..QUICK
+    };
+    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, often).flushed();
+    let written = member.archive(&"three parts ".repeat(200));
+    for _ in 0..2 {
+        let last = member.archiver.status().last_snapshot.max(Some(written));
+        until("a snapshot", || {
+            member.archiver.status().last_snapshot > last
+        });
+    }
+    let all = member.list();
+    member.stop();
+    (store, archive, all)
+}
+
+fn objects(archive: &Archive) -> Vec<String> {
+    let objects = archive.bucket.list("").expect("list");
+    objects.into_iter().map(|it| it.location.into()).collect()
+}
+
+#[test]
+fn store_failure_is_not_reported_as_corruption() {
+    let (store, archive, _) = with_snapshots();
+    store.fail(Fault::PartsUnavailable);
+    let mut attempts = 0;
+    let new = || {
+        attempts += 1;
+        Ok(List::default())
+    };
+    let error = archive.replay_with(new, Moment::Newest).err();
+    assert!(
+        matches!(error, Some(ArchiveError::Store { .. })),
+        "{error:?}"
+    );
+    assert_eq!(attempts, 1);
+}
+
+#[test]
+fn object_that_was_not_read_is_not_advised_for_removal() {
+    let (store, archive) = archive();
+    Member::alone(&archive).stop();
+    store.fail(Fault::NotFound);
+    let error = archive.contents().expect_err("not found").to_string();
+    assert!(!error.contains("remove"), "{error}");
+}
+
+#[test]
+fn corrupted_snapshot_falls_back_to_an_older_one() {
+    let (store, archive, all) = with_snapshots();
+    let second_parts = objects(&archive).into_iter();
+    for name in second_parts.filter(|it| it.contains("/parts/") && it.ends_with("/000002")) {
+        let store = store.clone();
+        let corrupt = async move { store.put(&name.into(), "garbage".into()).await };
+        archive.bucket.wait(corrupt).expect("run").expect("put");
+    }
+    let error = replay(&archive, Moment::Newest);
+    assert!(
+        matches!(error, Err(ArchiveError::Damaged { .. })),
+        "{error:?}"
+    );
+    let past = archive.replay_with(|| Ok(List::default()), Moment::Newest);
+    assert_eq!(*past.expect("replay").machine(), all);
+}
+
+#[test]
+fn read_only_restore_gives_equal_states_the_same_cluster() {
+    let (store, archive) = archive();
+    let old = Member::alone(&archive);
+    let (early, late) = (old.archive("early"), old.archive("late"));
+    let branch = |id: u64, time| {
+        let archive = archive.clone().read_only();
+        archive.check_writable().expect("no write");
+        let past = archive.replay(List::default(), Moment::At(time));
+        let member = Restoration::new(id, [(1, "1"), (2, "2")], "");
+        past.expect("replay")
+            .branch(&member, 1, 100)
+            .expect("branch")
+    };
+    let first = branch(1, early);
+    old.archive("the source cluster is still running");
+    store.fail(Fault::Full);
+    let error = archive.check_writable();
+    assert!(
+        matches!(error, Err(ArchiveError::NotWritable(_))),
+        "{error:?}"
+    );
+    assert_eq!(branch(2, early), first);
+    assert_ne!(branch(2, late).id, first.id);
+}
+
+#[test]
+fn dry_run_detects_a_conflict_and_changes_nothing() {
+    let (_, archive) = archive();
+    Member::alone(&archive).stop();
+    let branch = |archive: &Archive, id: u64| {
+        archive.check_writable()?;
+        let past = archive.replay(List::default(), Moment::Newest)?;
+        past.branch(&Restoration::new(id, [(1, "1"), (2, "2")], ""), 0, 0)
+    };
+    let (dry, before) = (archive.clone().dry_run(), objects(&archive));
+    branch(&dry, 1).expect("dry run");
+    assert_eq!(objects(&archive), before);
+    branch(&archive, 1).expect("restore");
+    assert!(matches!(branch(&dry, 2), Err(ArchiveError::Opened(..))));
+}

@@ -1,0 +1,142 @@
+//! Directories with decrypted data, which a command must not leave behind when it is interrupted.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{fs, io, mem, process, thread};
+
+use tokio::runtime::Builder;
+
+/// Removing a directory fails if another thread creates a file in it at the same time.
+const REMOVAL_ATTEMPTS: usize = 10;
+
+static REGISTRY: Mutex<Registry> = Mutex::new(Registry {
+    is_listening: false,
+    paths: Vec::new(),
+});
+
+struct Registry {
+    is_listening: bool,
+    paths: Vec<PathBuf>,
+}
+
+/// A directory that is removed when this value is dropped, and on SIGINT or SIGTERM.
+///
+/// The first `WorkDir` installs a handler that exits the process on these signals, so use it only
+/// in short-lived commands.
+#[derive(Debug)]
+pub struct WorkDir(PathBuf);
+
+impl WorkDir {
+    /// Creates a directory in `parent` that only its owner can access.
+    ///
+    /// # Errors
+    /// If the directory can't be created, or the signal handler can't be installed.
+    pub fn temporary(parent: &Path) -> io::Result<Self> {
+        let mut builder = tempfile::Builder::new();
+        #[cfg(unix)]
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        Self::create(|| Ok(builder.prefix("little-raft-").tempdir_in(parent)?.keep()))
+    }
+
+    /// Creates a [temporary](Self::temporary) directory on the file system that has or will have
+    /// `path`, to check its permissions and free space.
+    ///
+    /// # Errors
+    /// Those of [`temporary`](Self::temporary).
+    pub fn near(path: &Path) -> io::Result<Self> {
+        let existing = path.ancestors().find(|it| it.exists());
+        Self::temporary(existing.unwrap_or(Path::new(".")))
+    }
+
+    /// Takes ownership of the directory that `create` creates.
+    ///
+    /// # Errors
+    /// If `create` fails, or the signal handler can't be installed.
+    pub fn create(create: impl FnOnce() -> io::Result<PathBuf>) -> io::Result<Self> {
+        let mut registry = registry();
+        if !registry.is_listening {
+            listen()?;
+            registry.is_listening = true;
+        }
+        let path = create()?;
+        registry.paths.push(path.clone());
+        Ok(Self(path))
+    }
+
+    /// Returns the path of the directory.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Keeps the directory, and returns its path.
+    pub fn keep(mut self) -> PathBuf {
+        registry().paths.retain(|it| *it != self.0);
+        mem::take(&mut self.0)
+    }
+}
+
+impl Drop for WorkDir {
+    fn drop(&mut self) {
+        let paths = &mut registry().paths;
+        if let Some(at) = paths.iter().position(|it| *it == self.0) {
+            remove(&paths.swap_remove(at));
+        }
+    }
+}
+
+fn registry() -> MutexGuard<'static, Registry> {
+    REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn remove(path: &Path) {
+    let mut attempts = (0..REMOVAL_ATTEMPTS).map(|_| match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    });
+    if !attempts.any(|it| it.is_ok()) {
+        tracing::warn!("cannot remove {}, which may contain data", path.display());
+    }
+}
+
+fn listen() -> io::Result<()> {
+    let runtime = Builder::new_current_thread().enable_io().build()?;
+    let signal = {
+        let _context = runtime.enter();
+        exit_code_on_signal()?
+    };
+    let handler = move || {
+        let code = runtime.block_on(signal);
+        // The lock is held until the exit, so that no directory is created or kept in between.
+        let registry = registry();
+        registry.paths.iter().for_each(|it| remove(it));
+        #[allow(clippy::exit, reason = "the signal requests it")]
+        process::exit(code);
+    };
+    let thread = thread::Builder::new().name("signals".into());
+    thread.spawn(handler).map(drop)
+}
+
+#[cfg(unix)]
+fn exit_code_on_signal() -> io::Result<impl Future<Output = i32>> {
+    use futures_util::future::{Either, select};
+    use std::pin::pin;
+    use tokio::signal::unix::{SignalKind, signal};
+
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    Ok(async move {
+        match select(pin!(interrupt.recv()), pin!(terminate.recv())).await {
+            Either::Left(_) => 130,
+            Either::Right(_) => 143,
+        }
+    })
+}
+
+#[cfg(windows)]
+fn exit_code_on_signal() -> io::Result<impl Future<Output = i32>> {
+    let mut interrupt = tokio::signal::windows::ctrl_c()?;
+    Ok(async move {
+        interrupt.recv().await;
+        130
+    })
+}

@@ -1,0 +1,33 @@
+//! Exponential backoff for the archiver's background work.
+
+use std::time::Duration;
+
+pub(super) struct Backoff {
+    min: Duration,
+    max: Duration,
+    next: Duration,
+}
+
+impl Backoff {
+    pub fn new(min: Duration, max: Duration) -> Self {
+        let next = min;
+        Self { min, max, next }
+    }
+
+    /// Half a second to 30 seconds with the default lag. A larger lag doesn't prolong it.
+    pub fn for_writer(max_lag: Duration) -> Self {
+        let unit = max_lag.clamp(Duration::from_millis(10), Duration::from_secs(1));
+        Self::new(unit / 2, unit * 30)
+    }
+
+    /// Returns the current delay, and doubles the next one.
+    pub fn advance(&mut self) -> Duration {
+        let delay = self.next;
+        self.next = delay.saturating_mul(2).min(self.max);
+        delay
+    }
+
+    pub fn reset(&mut self) {
+        self.next = self.min;
+    }
+}

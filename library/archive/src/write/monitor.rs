@@ -1,0 +1,163 @@
+//! A follower checks that its applied entries reach the archive.
+//!
+//! It reads the store instead of querying the leader, so it also detects a leader that has another
+//! URL, no URL, or the same path on another file system.
+
+use std::io;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use little_raft::{Replica, StateMachine};
+
+use super::Job;
+use super::backoff::Backoff;
+use super::status::{PATIENCE, Progress, REMINDER};
+use super::task::Task;
+use crate::bucket::Bucket;
+use crate::catalog::parsed;
+use crate::error::Result;
+use crate::names::{HistoryId, SegmentName};
+use crate::segment::End;
+use crate::time::{Utc, moment};
+
+/// Even an idle follower reads the store this often, to detect expired credentials.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The longest backoff between two searches for the cluster's history, in check intervals.
+const SEARCH_BACKOFF_MAX: u32 = 12;
+
+pub(super) struct Monitor<M: StateMachine> {
+    bucket: Bucket,
+    replica: Replica<M>,
+    progress: Arc<Progress>,
+    interval: Duration,
+    /// The cluster's history, and its last known segment.
+    known: Option<(HistoryId, End)>,
+    /// The time of the last search, the delay until the next one, and the error if it failed.
+    searched: Option<(Instant, Duration, Option<String>)>,
+    backoff: Backoff,
+}
+
+impl<M: StateMachine> Monitor<M> {
+    pub fn start(job: &Job<M>) -> io::Result<Task<()>> {
+        let (replica, progress) = (job.replica.clone(), job.progress.clone());
+        let interval = job.lags(PATIENCE).max(Duration::from_millis(50));
+        Task::start("archive-monitor", &job.bucket, move |bucket| {
+            let monitor = Self {
+                bucket,
+                replica,
+                progress,
+                interval,
+                known: None,
+                searched: None,
+                backoff: Backoff::new(interval, interval.saturating_mul(SEARCH_BACKOFF_MAX)),
+            };
+            monitor.run();
+        })
+    }
+
+    fn run(mut self) {
+        let (mut warned, mut first_missed) = (None::<Instant>, None);
+        loop {
+            let (applied, time) = (self.replica.status().applied, self.replica.time());
+            if !self.sleep() {
+                return;
+            }
+            let Err(reason) = self.check(applied) else {
+                self.progress.observed(None);
+                first_missed = None;
+                if warned.take().is_some() {
+                    tracing::info!("the archive is up to date again");
+                }
+                continue;
+            };
+            if self.bucket.cancel.is_cancelled() {
+                return;
+            }
+            let until = self.known.as_ref().map(|(_, end)| end.restorable_until());
+            let since = until.filter(|it| *it > 0);
+            let since = since.unwrap_or(*first_missed.get_or_insert(time));
+            if warned.is_none_or(|at| at.elapsed() >= REMINDER) {
+                let (url, since) = (&self.bucket.url, Utc(moment(since)));
+                tracing::warn!("the archive {url} may lack the writes since {since}: {reason}");
+                warned = Some(Instant::now());
+            }
+            self.progress.observed(Some((since, reason)));
+        }
+    }
+
+    /// Sleeps for one interval. Returns `false` if the task is cancelled.
+    fn sleep(&self) -> bool {
+        let begun = Instant::now();
+        while begun.elapsed() < self.interval && !self.bucket.cancel.is_cancelled() {
+            thread::park_timeout(self.interval.saturating_sub(begun.elapsed()));
+        }
+        !self.bucket.cancel.is_cancelled()
+    }
+
+    /// Checks that the archive has the entry at `index`, and returns the reason if it doesn't.
+    fn check(&mut self, index: u64) -> Result<(), String> {
+        let unreadable =
+            |error| format!("this member could not write the archive if it led: {error}");
+        let advanced = self.advance(index);
+        let is_due = self.searched.as_ref().is_none_or(|(at, delay, error)| {
+            let is_failing = error.is_some() || !self.has(index);
+            at.elapsed() >= if is_failing { *delay } else { IDLE_INTERVAL }
+        });
+        if is_due {
+            let error = self.search().err().map(unreadable);
+            self.searched = Some((Instant::now(), self.backoff.advance(), error));
+        }
+        if let Some((_, _, Some(error))) = &self.searched {
+            return Err(error.clone());
+        }
+        if self.has(index) {
+            self.backoff.reset();
+            return Ok(());
+        }
+        advanced.map_err(unreadable)?;
+        Err(match self.replica.status().leader {
+            Some(leader) => format!(
+                "the leader, replica {leader}, has a different --archive-url or none, or its uploads are failing"
+            ),
+            None => "there is no leader".into(),
+        })
+    }
+
+    fn has(&self, index: u64) -> bool {
+        index <= self.known.as_ref().map_or(0, |(_, end)| end.last.0.index)
+    }
+
+    /// Follows the known history up to `index`. This takes three requests, or one if it is stalled.
+    fn advance(&mut self, index: u64) -> Result<()> {
+        while let Some((history, end)) = &mut self.known
+            && end.last.0.index < index
+            && self.bucket.find(&end.next().path(*history))?.is_some()
+        {
+            let (folder, next) = (end.next().folder(*history), end.next().path(*history));
+            let later = parsed(&self.bucket.list_after(&folder, &next)?, SegmentName::parse);
+            let newest = later.into_iter().fold(end.next(), SegmentName::max);
+            *end = self.bucket.end_of(*history, newest)?;
+        }
+        Ok(())
+    }
+
+    /// Finds the history that this cluster wrote last. An earlier cluster may have had the same id,
+    /// but not the same data directories.
+    fn search(&mut self) -> Result<()> {
+        let (members, cluster) = (self.replica.members(), self.replica.cluster_id());
+        let is_related = |end: &End| {
+            let mut directories = members.iter().filter_map(|it| it.directory_id);
+            directories.any(|it| end.directories.contains(&it))
+        };
+        let mut ends = Vec::new();
+        for history in self.bucket.histories()? {
+            if history.cluster == cluster {
+                let end = self.bucket.end(history.id)?.filter(is_related);
+                ends.extend(end.map(|end| (history.id, end)));
+            }
+        }
+        self.known = ends.into_iter().max_by_key(|(_, end)| end.until);
+        Ok(())
+    }
+}
