@@ -91,7 +91,7 @@ pub fn show_warnings() {
         .try_init();
 }
 
-fn numbers(status: &Status) -> [Number; 3] {
+fn numbers(status: &Status) -> [Number; 4] {
     let seconds = |time: Option<SystemTime>| {
         let since = time.and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok());
         since.unwrap_or_default().as_secs()
@@ -111,6 +111,11 @@ fn numbers(status: &Status) -> [Number; 3] {
             "archive_last_snapshot_timestamp_seconds",
             "When the newest snapshot was archived",
             seconds(status.last_snapshot),
+        ),
+        (
+            "archive_clock_offset_seconds",
+            "Absolute difference between this replica's wall clock and cluster time",
+            status.clock_offset.as_secs(),
         ),
     ]
 }

@@ -108,10 +108,15 @@ impl<M: Restorable> Replayed<M> {
 }
 
 impl ReplayError {
-    /// Returns whether the archive works, but doesn't have the moment.
+    /// Returns whether the archive works, but the moment is missing or ambiguous.
     pub fn is_no_moment(&self) -> bool {
-        use ArchiveError::{Empty, Gap, NoSuchMoment};
-        matches!(self, Self::Archive(Empty(_) | Gap { .. } | NoSuchMoment(_)))
+        use ArchiveError::{Ambiguous, AmbiguousTime, Empty, Gap, NoSuchMoment};
+        matches!(
+            self,
+            Self::Archive(
+                Ambiguous(_) | AmbiguousTime { .. } | Empty(_) | Gap { .. } | NoSuchMoment(_)
+            )
+        )
     }
 }
 

@@ -21,7 +21,7 @@ pub struct RestoreOptions {
     #[command(flatten)]
     pub moment: MomentArgs,
     /// The history that the restore of the first replica has printed. The others get it in place of a moment
-    #[arg(long, value_name = "ID", conflicts_with_all = ["at", "from_history"])]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["at", "at_cluster_time", "from_history"])]
     pub history: Option<HistoryId>,
     /// Whether to write the data directory and the archive
     #[command(flatten)]

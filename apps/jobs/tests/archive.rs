@@ -24,6 +24,27 @@ fn ask(jobs: &Program, request: &str) -> String {
 }
 
 #[test]
+fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
+    let group = Archived::new(JOBS, 1);
+    let jobs = group.start(&[]);
+    ask(&jobs[0], "put 0 0 60 3\r\nold");
+    group.moment();
+    drop(jobs);
+    fs::remove_dir_all(group.path("1")).unwrap();
+    let _empty = group.serve(&[]);
+
+    let restore = ["restore", "archive", "--dry-run"];
+    let error = eventually(|| match group.run(&restore) {
+        Ok(output) => Err(output),
+        Err(error) => Ok(error),
+    });
+    assert_eq!(error.matches("\nhistory ").count(), 2, "{error}");
+    let old = &error.split("\nhistory ").nth(1).unwrap()[..16];
+    let chosen = group.run(&[&restore[..], &["--from-history", old]].concat());
+    assert!(chosen.unwrap().contains(old));
+}
+
+#[test]
 fn a_deleted_job_comes_back_on_three_replicas() {
     let group = Archived::new(JOBS, 3);
     let jobs = group.start(&[]);

@@ -41,6 +41,7 @@ fn a_group_goes_on_from_the_moment_before_a_mistake() {
     assert_eq!(lines(&logs), ["old", "new"]);
     let (_, metrics) = logs.call("GET /metrics", "");
     assert!(metrics.contains("\nlogs_archive_is_writer 1\n"));
+    assert!(metrics.contains("\nlogs_archive_clock_offset_seconds "));
     let later = group.moment();
     drop(logs);
 

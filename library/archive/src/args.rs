@@ -45,7 +45,10 @@ pub struct MomentArgs {
     /// Moment of the archive, like '2026-12-20 03:12:07' or '10m ago' [default: the newest]. It is in UTC, unless it ends like +02:00.
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     pub at: Option<SystemTime>,
-    /// History in which to look for the moment; needed only if several have it.
+    /// Like --at, but in cluster time. Use it if --at is ambiguous because a clock jumped.
+    #[arg(long, value_name = "TIME", value_parser = time::parse, conflicts_with = "at")]
+    pub at_cluster_time: Option<SystemTime>,
+    /// History in which to look for the moment; required if more than one could be meant.
     #[arg(long, value_name = "ID")]
     pub from_history: Option<HistoryId>,
 }
@@ -120,9 +123,16 @@ impl MomentArgs {
             .fold(archive, Archive::in_history))
     }
 
+    /// Returns whether a time was given.
+    pub fn has_time(&self) -> bool {
+        self.at.is_some() || self.at_cluster_time.is_some()
+    }
+
     /// Returns the moment.
     pub fn moment<M>(&self) -> Moment<M> {
-        self.at.map_or(Moment::Newest, Moment::At)
+        let at = self.at.map(Moment::At);
+        at.or(self.at_cluster_time.map(Moment::ClusterTime))
+            .unwrap_or(Moment::Newest)
     }
 }
 

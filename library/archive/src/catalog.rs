@@ -3,6 +3,7 @@
 use object_store::ObjectMeta;
 
 use crate::bucket::Bucket;
+use crate::clock::{Sample, WallClock};
 use crate::error::{ArchiveError, Result};
 use crate::names::{HistoryId, SegmentName, SnapshotName};
 use crate::segment::{End, Segment};
@@ -11,6 +12,16 @@ impl Bucket {
     /// Returns the snapshots, oldest first.
     pub fn snapshots(&self, history: HistoryId) -> Result<Vec<SnapshotName>> {
         self.names(&history.snapshots(), SnapshotName::parse)
+    }
+
+    /// Returns the archived clock samples, oldest first.
+    pub fn samples(&self, history: HistoryId) -> Result<Vec<Sample>> {
+        self.names(&history.clock(), Sample::parse)
+    }
+
+    /// Returns the wall clock of the history that has this end.
+    pub fn wall_clock(&self, end: &End) -> Result<WallClock> {
+        Ok(WallClock::new(self.samples(end.history.id)?, end.clock))
     }
 
     /// Returns the folders with the segments of an hour, oldest first. It leaves out the hours before that of the segment `first`.

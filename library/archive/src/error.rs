@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use little_raft::error::{ReadError, RecoverError};
 use little_raft::export::ExportError;
 
-use crate::HistoryId;
 use crate::time::Utc;
+use crate::{Contents, HistoryId};
 
 pub(crate) type Result<T, E = ArchiveError> = std::result::Result<T, E>;
 
@@ -104,11 +104,23 @@ pub enum ArchiveError {
         /// The first moment behind the gap, if there is one.
         until: Option<SystemTime>,
     },
-    /// Two groups have written at that time.
+    /// More than one history could be meant. The error lists them.
     #[error(
-        "the histories {0} and {1} both have this moment; choose one with --from-history, after a look at `archive list`"
+        "more than one history could be meant; choose one with --from-history:\n{}",
+        .0.to_string().trim_end()
     )]
-    Ambiguous(HistoryId, HistoryId),
+    Ambiguous(Contents),
+    /// The leader's wall clock jumped, so that it skipped or repeated the requested time.
+    #[error(
+        "the time is ambiguous in history {history}, because the leader's clock skipped or repeated it; use --at-cluster-time with {}",
+        Vec::from_iter(cluster_times.iter().map(|it| format!("'{}'", Utc(*it)))).join(" or ")
+    )]
+    AmbiguousTime {
+        /// The history.
+        history: HistoryId,
+        /// The [cluster times](crate::Moment::ClusterTime) that could be meant.
+        cluster_times: Vec<SystemTime>,
+    },
     /// The archive has no such history.
     #[error("the archive has no history {0}; `archive list` shows those that it has")]
     NoSuchHistory(HistoryId),

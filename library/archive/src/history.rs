@@ -12,7 +12,7 @@ use crate::names::{HISTORIES, HistoryId, SnapshotName};
 use crate::seal::random;
 use crate::time::{moment, nanos};
 
-/// The object with which a history is opened. It never changes, and is never removed.
+/// The object with which a history is opened. It never changes, and each segment has a copy.
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     /// Histories are numbered in the order in which they were opened.
@@ -85,7 +85,8 @@ fn path(number: u64) -> String {
 }
 
 impl Bucket {
-    /// Returns all histories, oldest first.
+    /// Returns all histories, oldest first. If the record of one is lost, for example to a lifecycle
+    /// rule of the bucket, the copy in its last segment is used.
     pub fn histories(&self) -> Result<Vec<History>> {
         let numbers = self.names(HISTORIES, |name| name.parse().ok())?;
         let read = |number| match self.read(&path(number)) {
@@ -95,7 +96,29 @@ impl Bucket {
             }
             read => read,
         };
-        numbers.into_iter().map(read).collect()
+        let (mut histories, mut damaged) = (Vec::new(), Vec::new());
+        for number in numbers {
+            match read(number) {
+                Err(error @ ArchiveError::Damaged { .. }) => damaged.push((number, error)),
+                history => histories.push(history?),
+            }
+        }
+        histories.extend(self.unrecorded(&histories)?);
+        histories.sort_by_key(|it| (it.number, it.opened));
+        let is_lost = |(number, _): &(u64, _)| histories.iter().all(|it| it.number != *number);
+        match damaged.into_iter().find(is_lost) {
+            Some((_, error)) => Err(error),
+            None => Ok(histories),
+        }
+    }
+
+    /// Returns the histories that have segments but are not among `recorded`.
+    fn unrecorded(&self, recorded: &[History]) -> Result<Vec<History>> {
+        let folders = self.folders("")?;
+        let ids = folders.iter().filter_map(|it| it.parse::<HistoryId>().ok());
+        let ids = ids.filter(|id| recorded.iter().all(|it| it.id != *id));
+        let ends = ids.filter_map(|id| self.end(id).transpose());
+        ends.map(|end| Ok(end?.history)).collect()
     }
 
     /// Opens a history whose revisions begin `headroom` above `revision`, and above those of all other histories.

@@ -15,6 +15,7 @@
 pub mod args;
 mod bucket;
 mod catalog;
+mod clock;
 mod error;
 mod history;
 mod http;
@@ -39,6 +40,7 @@ pub use object_store;
 use object_store::ObjectStore;
 
 use crate::bucket::Bucket;
+pub use crate::clock::WallClock;
 pub use crate::error::ArchiveError;
 pub use crate::history::Branch;
 pub use crate::names::HistoryId;
@@ -62,6 +64,8 @@ pub struct Archive {
     before: Option<SnapshotName>,
     /// The time from which the newest moment is replayed.
     since: Option<SystemTime>,
+    /// The wall clock, which tests replace.
+    wall: fn() -> SystemTime,
 }
 
 impl Archive {
@@ -97,6 +101,7 @@ impl Archive {
             cluster: None,
             before: None,
             since: None,
+            wall: SystemTime::now,
         }
     }
 
@@ -106,7 +111,7 @@ impl Archive {
         self
     }
 
-    /// Looks for moments in this history only. That is needed where two groups have written at the same time.
+    /// Looks for moments in this history only. That is required if more than one could be meant.
     pub fn in_history(mut self, id: HistoryId) -> Self {
         self.only = Some(id);
         self

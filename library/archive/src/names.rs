@@ -6,6 +6,7 @@ use std::str::FromStr;
 use chrono::NaiveDateTime;
 use little_raft_core::codec_struct;
 
+use crate::clock::Sample;
 use crate::time::calendar;
 
 /// The folder that has one object for each history.
@@ -47,6 +48,10 @@ impl HistoryId {
 
     pub(crate) fn snapshots(self) -> String {
         format!("{self}/snapshots")
+    }
+
+    pub(crate) fn clock(self) -> String {
+        format!("{self}/clock")
     }
 
     pub(crate) fn parts(self) -> String {
@@ -111,6 +116,19 @@ impl SnapshotName {
             segment: fields.next()?.parse().ok()?,
             revision: fields.next()?.parse().ok()?,
         })
+    }
+}
+
+impl Sample {
+    pub fn path(self, history: HistoryId) -> String {
+        let [cluster, wall] = [self.cluster, self.wall].map(|it| calendar(it).format(TIME));
+        format!("{}/{cluster}_{wall}", history.clock())
+    }
+
+    pub fn parse(file: &str) -> Option<Self> {
+        let (cluster, wall) = file.split_once('_')?;
+        let (cluster, wall) = (time(cluster)?, time(wall)?);
+        Some(Self { cluster, wall })
     }
 }
 

@@ -12,8 +12,8 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::error::{ArchiveError, Result};
 
-const PLAIN: &[u8; 5] = b"LRA1p";
-const ENCRYPTED: &[u8; 5] = b"LRA1e";
+const PLAIN: &[u8; 5] = b"LRA2p";
+const ENCRYPTED: &[u8; 5] = b"LRA2e";
 const SALT_BYTES: usize = 32;
 const KEY_BYTES_MIN: usize = 32;
 /// The most bytes of an unpacked object (rule 11). A segment has some MiB, and one command more.

@@ -4,6 +4,8 @@ use little_raft::Position;
 use little_raft::storage::Entry;
 use little_raft_core::codec_struct;
 
+use crate::clock::Sample;
+use crate::history::History;
 use crate::names::SegmentName;
 
 #[derive(Clone, Debug)]
@@ -29,11 +31,17 @@ pub(crate) struct End {
     pub revision: u64,
     /// For how many nanoseconds the writer wants moments to be kept.
     pub retention: u64,
+    /// The nanoseconds after which the writer adds a segment even if the cluster is idle.
+    pub idle_interval: u64,
+    /// The writer's latest reading of both clocks.
+    pub clock: Sample,
+    /// A copy of the history's record, so that the history outlives that object.
+    pub history: History,
 }
 
 codec_struct! {
     Segment { end, entries }
-    End { name, run, until, last, directories, revision, retention }
+    End { name, run, until, last, directories, revision, retention, idle_interval, clock, history }
 }
 
 impl End {

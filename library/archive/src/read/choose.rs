@@ -1,74 +1,68 @@
 //! Finds the history that has a moment, and the snapshot from which it is nearest.
+//!
+//! If more than one history could be meant, the user has to choose.
 
-use std::time::{Duration, SystemTime};
+use std::thread;
+use std::time::Duration;
 
 use super::Moment;
+pub(super) use super::candidate::{Candidate, Choice};
 use crate::Archive;
+use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
 use crate::history::History;
-use crate::names::{HistoryId, SnapshotName};
-use crate::segment::End;
-use crate::time::{Utc, length, moment, nanos};
+use crate::names::HistoryId;
+use crate::time::{Utc, moment, nanos};
 
-/// Two histories that have overlapped, and end within this time, may both be alive. Then neither is the newest.
-const ALIVE: Duration = Duration::from_secs(120);
-
-/// A history from which something can be restored.
-pub(super) struct Candidate {
-    pub id: HistoryId,
-    /// Oldest first, and at least one.
-    pub snapshots: Vec<SnapshotName>,
-    pub end: End,
-}
-
-/// The start of a replay.
-pub(super) struct Choice {
-    pub from: Candidate,
-    pub snapshot: SnapshotName,
-    /// The history whose beginning is wanted.
-    pub begun: Option<History>,
-}
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Archive {
+    /// Returns the wall clock of the history that has the [newest](Moment::Newest) moment.
+    ///
+    /// # Errors
+    /// If the store fails, or if no history or more than one could be meant.
+    pub fn wall_clock(&self) -> Result<WallClock> {
+        Ok(self.choose(&Moment::<()>::Newest)?.from.clock)
+    }
+
     pub(super) fn choose<M>(&self, wanted: &Moment<M>) -> Result<Choice> {
         let histories = self.bucket.histories()?;
-        let find = |id| {
-            histories
-                .iter()
-                .find(|it| it.id == id)
-                .ok_or(ArchiveError::NoSuchHistory(id))
-        };
         if let Moment::BeginOf(id) = *wanted {
-            return self.origin(find(id)?);
+            return self.origin(find(&histories, id)?);
         }
-        let only = self.only.map(find).transpose()?;
-        let cluster = self.cluster.map(|it| ancestor(&histories, it, wanted));
-        let mut candidates = Vec::new();
-        for history in only.map_or(&histories[..], std::slice::from_ref) {
-            if cluster.is_none_or(|it| it == history.cluster) {
-                candidates.extend(self.candidate(history.id)?);
+        loop {
+            let all = self.candidates(&histories, wanted)?;
+            let meant = Vec::from_iter(all.iter().filter(|it| it.has(wanted, &all)));
+            match meant[..] {
+                [] if all.iter().any(|it| it.will_reach(wanted, self.wall)) => {
+                    thread::sleep(POLL_INTERVAL);
+                }
+                [] => return Err(self.no_such_moment(&all, wanted)),
+                [one] => {
+                    let is_meant =
+                        |it: &&Candidate| it.id == one.id || self.rivals(it, one, wanted);
+                    return match Vec::from_iter(all.iter().filter(is_meant))[..] {
+                        [_] => one.start(wanted, self.since),
+                        ref several => Err(self.ambiguous(several)),
+                    };
+                }
+                _ => return Err(self.ambiguous(&meant)),
             }
         }
-        let newest = candidates.iter().max_by_key(|it| it.end.until);
-        let newest = newest.ok_or_else(|| ArchiveError::Empty(self.bucket.url.to_string()))?;
-        let (hint, began) = (hint(&candidates, newest, wanted), newest.snapshots[0].time);
-        // A history whose clock was ahead must not pass for the newest.
-        let ended = newest.end.until.min(nanos(SystemTime::now()));
-        let alive_until = ended.saturating_sub(length(ALIVE)).max(began.min(ended));
-        let mut choices = candidates.into_iter().filter_map(|from| {
-            let snapshot = match wanted {
-                Moment::Newest if from.end.until >= alive_until => from.newest_snapshot(self.since),
-                _ => from.snapshot_for(wanted)?,
-            };
-            Some(Choice {
-                from,
-                snapshot,
-                begun: None,
-            })
-        });
-        match (choices.next(), choices.next()) {
-            (Some(one), Some(other)) => Err(ArchiveError::Ambiguous(one.from.id, other.from.id)),
-            (choice, _) => choice.ok_or(ArchiveError::NoSuchMoment(hint)),
+    }
+
+    /// Returns whether `other` could be meant although only `chosen` has the moment. For example,
+    /// the cluster that ran at that time may have been restarted with empty disks by accident.
+    fn rivals<M>(&self, other: &Candidate, chosen: &Candidate, wanted: &Moment<M>) -> bool {
+        let is_restorable = !other.snapshots.is_empty();
+        match *wanted {
+            Moment::Newest => !is_restorable && other.ended() > chosen.ended(),
+            _ if !is_restorable || self.cluster.is_some() => false,
+            Moment::At(time) => other.ended() < time && !chosen.was_restored_after(other),
+            Moment::ClusterTime(time) => {
+                other.end.until < nanos(time) && !chosen.was_restored_after(other)
+            }
+            _ => false,
         }
     }
 
@@ -84,78 +78,94 @@ impl Archive {
             from: from.ok_or_else(gone)?,
             snapshot: origin.snapshot,
             begun: Some(begun.clone()),
+            time: None,
         })
+    }
+
+    fn candidates<M>(&self, histories: &[History], wanted: &Moment<M>) -> Result<Vec<Candidate>> {
+        let only = self.only.map(|id| find(histories, id)).transpose()?;
+        let cluster = self.cluster.map(|it| ancestor(histories, it, wanted));
+        let mut candidates = Vec::new();
+        for history in only.map_or(histories, std::slice::from_ref) {
+            if cluster.is_none_or(|it| it == history.cluster) {
+                candidates.extend(self.candidate(history.id)?);
+            }
+        }
+        Ok(candidates)
     }
 
     fn candidate(&self, id: HistoryId) -> Result<Option<Candidate>> {
         // In this order, the end is not before a snapshot, though the group may be writing.
         let mut snapshots = self.bucket.snapshots(id)?;
         snapshots.retain(|it| self.before.is_none_or(|before| *it < before));
-        let end = self.bucket.end(id)?.filter(|_| !snapshots.is_empty());
-        Ok(end.map(|end| Candidate { id, snapshots, end }))
+        let Some(end) = self.bucket.end(id)? else {
+            return Ok(None);
+        };
+        Ok(Some(Candidate {
+            id,
+            snapshots,
+            clock: self.bucket.wall_clock(&end)?,
+            end,
+        }))
+    }
+
+    fn ambiguous(&self, candidates: &[&Candidate]) -> ArchiveError {
+        let histories = candidates.iter().map(|it| &it.end.history);
+        match self.overviews(histories) {
+            Ok(contents) => ArchiveError::Ambiguous(contents),
+            Err(error) => error,
+        }
+    }
+
+    /// Explains why no history has a moment.
+    fn no_such_moment<M>(&self, all: &[Candidate], wanted: &Moment<M>) -> ArchiveError {
+        let in_cluster_time = matches!(wanted, Moment::ClusterTime(_));
+        let shown = |of: &Candidate, time| match in_cluster_time {
+            true => moment(time),
+            false => of.clock.at(time),
+        };
+        let spans = all.iter().filter_map(|it| {
+            let first = it.snapshots.first()?.time;
+            Some((shown(it, first), shown(it, it.end.until)))
+        });
+        let Some((first, last)) = spans.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) else {
+            return ArchiveError::Empty(self.bucket.url.to_string());
+        };
+        let (Moment::At(time) | Moment::ClusterTime(time)) = *wanted else {
+            return ArchiveError::NoSuchMoment("no history has this revision".into());
+        };
+        let (shown, oldest, newest) = (Utc(time), Utc::after(first), Utc(last));
+        ArchiveError::NoSuchMoment(if time < first {
+            format!("'{shown}' is before its first one, '{oldest}'")
+        } else if time > last {
+            let cause = match time > (self.wall)() {
+                true => "that time is in the future, and a time without a zone is in UTC",
+                false => "the cluster has archived nothing since then",
+            };
+            format!(
+                "'{shown}' is after its newest one, '{newest}', which you get without --at; {cause}"
+            )
+        } else {
+            format!("'{shown}' is between two histories")
+        })
     }
 }
 
-impl Candidate {
-    /// Returns the last snapshot before a moment, if the history reaches that moment.
-    fn snapshot_for<M>(&self, wanted: &Moment<M>) -> Option<SnapshotName> {
-        let mut snapshots = self.snapshots.iter().copied();
-        let End {
-            until, revision, ..
-        } = self.end;
-        match *wanted {
-            Moment::At(time) if nanos(time) <= until => {
-                snapshots.rfind(|it| it.time <= nanos(time))
-            }
-            Moment::Revision(wanted, _) if wanted <= revision => {
-                snapshots.rfind(|it| it.revision <= wanted)
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns the newest snapshot. With `since`, it goes back to that time, but not across a gap.
-    fn newest_snapshot(&self, since: Option<SystemTime>) -> SnapshotName {
-        let mut newest = self.snapshots[self.snapshots.len() - 1];
-        for earlier in self.snapshots.iter().rev() {
-            if since.is_some_and(|it| nanos(it) < newest.time) && earlier.segment >= self.end.run {
-                newest = *earlier;
-            }
-        }
-        newest
-    }
+fn find(histories: &[History], id: HistoryId) -> Result<&History> {
+    let found = histories.iter().find(|it| it.id == id);
+    found.ok_or(ArchiveError::NoSuchHistory(id))
 }
 
 /// Returns the cluster that stands for this one at a moment: itself, or the one from which it was restored later.
 fn ancestor<M>(histories: &[History], mut cluster: u64, wanted: &Moment<M>) -> u64 {
-    let is_later = |it: &&History| matches!(*wanted, Moment::At(time) if nanos(time) < it.opened);
+    let is_later = |it: &&History| match *wanted {
+        Moment::At(time) | Moment::ClusterTime(time) => nanos(time) < it.opened,
+        _ => false,
+    };
     for history in histories.iter().rev().filter(is_later) {
         let origin = (history.origin.as_ref()).filter(|_| history.cluster == cluster);
         let origin = origin.and_then(|it| histories.iter().find(|other| other.id == it.history));
         cluster = origin.map_or(cluster, |it| it.cluster);
     }
     cluster
-}
-
-/// Says why no history may have a moment.
-fn hint<M>(all: &[Candidate], newest: &Candidate, wanted: &Moment<M>) -> String {
-    let oldest = all.iter().map(|it| it.snapshots[0].time).min().unwrap_or(0);
-    match *wanted {
-        Moment::At(time) if nanos(time) < oldest => {
-            format!(
-                "'{}' is before its first one, '{}'",
-                Utc(time),
-                Utc::after(moment(oldest))
-            )
-        }
-        Moment::At(time) if nanos(time) > newest.end.until => {
-            let until = Utc(moment(newest.end.until));
-            format!(
-                "'{}' is after its newest one, '{until}', which you get without --at; a time without a zone is in UTC",
-                Utc(time)
-            )
-        }
-        Moment::At(time) => format!("'{}' is between two histories", Utc(time)),
-        _ => "no history has this revision".into(),
-    }
 }

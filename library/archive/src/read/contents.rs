@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::SystemTime;
 
 use crate::Archive;
+use crate::clock::{Sample, WallClock};
 use crate::error::{ArchiveError, Result};
 use crate::history::History;
 use crate::names::{HistoryId, SegmentName, SnapshotName};
@@ -31,6 +32,8 @@ pub struct Overview {
     pub spans: Vec<Span>,
     /// Whether there is a gap after the last span, too.
     pub ends_with_gap: bool,
+    /// The times that the leader's wall clock showed before and after each of its jumps.
+    pub clock_jumps: Vec<(SystemTime, SystemTime)>,
     /// The number of its snapshots.
     pub snapshots: usize,
     /// The size of its objects in bytes.
@@ -41,7 +44,7 @@ pub struct Overview {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Span {
-    /// The first and the last moment, by the group's clock.
+    /// The first and the last moment, by the leader's wall clock.
     pub moments: RangeInclusive<SystemTime>,
     /// The revisions at these moments. They are zero for a machine without revisions.
     pub revisions: RangeInclusive<u64>,
@@ -57,16 +60,28 @@ impl Archive {
         if histories.is_empty() {
             return Err(ArchiveError::Empty(self.bucket.url.to_string()));
         }
-        let overviews = histories.iter().map(|it| self.overview(it));
+        self.overviews(histories.iter())
+    }
+
+    pub(super) fn overviews<'a>(
+        &self,
+        histories: impl Iterator<Item = &'a History>,
+    ) -> Result<Contents> {
+        let overviews = histories.map(|it| self.overview(it));
         overviews.collect::<Result<_>>().map(Contents)
     }
 
     fn overview(&self, history: &History) -> Result<Overview> {
         let (id, snapshots) = (history.id, self.bucket.snapshots(history.id)?);
         let (runs, log_bytes) = self.runs(id)?;
+        let latest = self
+            .bucket
+            .end(id)?
+            .map_or_else(Sample::default, |it| it.clock);
+        let clock = WallClock::new(self.bucket.samples(id)?, latest);
         let (mut spans, mut ends_with_gap) = (Vec::new(), false);
         for run in runs {
-            let span = self.span(id, &run, &snapshots)?;
+            let span = self.span(id, &run, &snapshots, &clock)?;
             ends_with_gap = span.as_ref().is_none_or(|(_, is_cut)| *is_cut);
             spans.extend(span.map(|(span, _)| span));
         }
@@ -80,6 +95,7 @@ impl Archive {
                 .map(|it| (it.history, moment(it.time))),
             ends_with_gap: ends_with_gap && !spans.is_empty(),
             spans,
+            clock_jumps: clock.jumps(),
             snapshots: snapshots.len(),
             bytes: log_bytes + parts.iter().map(|it| it.size).sum::<u64>(),
         })
@@ -109,6 +125,7 @@ impl Archive {
         history: HistoryId,
         run: &RangeInclusive<SegmentName>,
         snapshots: &[SnapshotName],
+        clock: &WallClock,
     ) -> Result<Option<(Span, bool)>> {
         let numbers = run.start().number..=run.end().number;
         let Some(first) = snapshots.iter().find(|it| numbers.contains(&it.segment)) else {
@@ -129,7 +146,7 @@ impl Archive {
             ),
         };
         let span = end.filter(|end| end.until >= first.time).map(|end| Span {
-            moments: moment(first.time)..=moment(end.until),
+            moments: clock.at(first.time)..=clock.at(end.until),
             revisions: first.revision..=end.revision,
         });
         Ok(span.map(|span| (span, is_cut)))
@@ -201,6 +218,10 @@ impl fmt::Display for Overview {
             if self.ends_with_gap || at + 1 < self.spans.len() {
                 writeln!(f, "  GAP: the moments after that were not archived")?;
             }
+        }
+        for &(from, to) in &self.clock_jumps {
+            let (from, to) = (Utc(from), Utc(to));
+            writeln!(f, "  the leader's clock jumped from {from} to {to}")?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Going back: `choose.rs` finds the snapshot for a moment, `replay.rs` applies the entries after it, and `past.rs` begins a group there.
 
 mod access;
+mod candidate;
 mod choose;
 mod contents;
 mod load;
@@ -17,11 +18,22 @@ use crate::HistoryId;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Moment<M> {
-    /// The newest one that the archive has.
+    /// The end of the only history that no other one supersedes.
     Newest,
-    /// This time by the group's clock. The state has every command that was acknowledged before it, and none that was proposed after it.
+    /// This time by the leader's wall clock. The state has every command that was acknowledged
+    /// before it, and none that was proposed after it. While the wall clock differs from cluster
+    /// time, this is accurate to about a second.
+    ///
+    /// For a time in the last few seconds, a replay waits until the archive covers it.
     At(SystemTime),
-    /// The moment at which the function first returned this number. See [`Archive::write_with_revisions`](crate::Archive::write_with_revisions).
+    /// This [cluster time](little_raft::Replica::time), which is unambiguous even if the wall clock
+    /// has jumped.
+    ClusterTime(SystemTime),
+    /// The last state in which the function returned this number. See
+    /// [`Archive::write_with_revisions`](crate::Archive::write_with_revisions).
+    ///
+    /// This requires [`Archive::replay_with`](crate::Archive::replay_with), because a first replay
+    /// has to find the entry that raised the revision.
     Revision(u64, fn(&M) -> u64),
     /// The moment with which this restored history began. The other members of a restored group need it.
     BeginOf(HistoryId),

@@ -9,19 +9,21 @@ use little_raft::export::Replay;
 use little_raft::recovery::Restoration;
 
 use crate::bucket::Bucket;
+use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
 use crate::history::{Branch, History, Origin};
 use crate::names::{HistoryId, SnapshotName};
-use crate::time::{moment, nanos};
+use crate::time::nanos;
 
 /// A state machine at a moment of its past.
 pub struct Past<M> {
     /// The history that has the moment.
     pub history: HistoryId,
-    /// The moment, by the group's clock.
+    /// The moment, by the leader's wall clock.
     pub time: SystemTime,
     pub(super) replay: Replay<M>,
     pub(crate) snapshot: SnapshotName,
+    pub(super) clock: WallClock,
     /// The history that begins with this moment, if that was asked for.
     pub(super) begun: Option<History>,
     pub(super) bucket: Bucket,
@@ -35,7 +37,7 @@ impl<M: StateMachine> Past<M> {
 
     /// The time of the snapshot. The machine has applied each command from then on.
     pub fn replayed_since(&self) -> SystemTime {
-        moment(self.snapshot.time)
+        self.clock.at(self.snapshot.time)
     }
 
     /// Makes the data directory of one member of a new group that begins with this state. Then start the replica as that of any new group.

@@ -14,7 +14,7 @@ use crate::bucket::{Bucket, decode};
 use crate::error::{ArchiveError, Result};
 use crate::names::{HistoryId, SegmentName};
 use crate::segment::{End, Segment};
-use crate::time::{moment, nanos};
+use crate::time::moment;
 
 /// The segments that are fetched at once.
 const FETCHED_MAX: usize = 32;
@@ -23,9 +23,10 @@ const UNCOMMITTED_MAX: u64 = 10_000_000_000;
 
 /// The place at which a replay ends.
 enum Goal<M> {
-    /// The end of the chain, which has this segment at least.
-    Segment(u64),
+    /// The end of the chain.
+    End,
     Time(u64),
+    /// The first entry that raises the revision above this one, or else the end of the chain.
     Revision(u64, fn(&M) -> u64),
     Index(u64),
 }
@@ -34,9 +35,13 @@ impl Archive {
     /// Brings a new, empty machine to a moment. This reads and checks all that the moment needs, and changes nothing in the archive.
     ///
     /// # Errors
-    /// If the archive doesn't have the moment, or two histories have it. If the store fails, has another key, or has damaged an object. And
+    /// If the archive doesn't have the moment, or it is ambiguous. If the store fails, has another key, or has damaged an object. And
     /// those of the machine.
     pub fn replay<M: StateMachine>(&self, machine: M, wanted: Moment<M>) -> Result<Past<M>> {
+        if matches!(wanted, Moment::Revision(..)) {
+            let reason = "replaying a revision requires `Archive::replay_with`";
+            return Err(ArchiveError::Replay(io::Error::other(reason)));
+        }
         self.replay_into(iter::once(Ok(machine)), wanted)
     }
 
@@ -55,41 +60,55 @@ impl Archive {
 
     fn replay_into<M: StateMachine>(
         &self,
-        machines: impl Iterator<Item = io::Result<M>>,
+        mut machines: impl Iterator<Item = io::Result<M>>,
         wanted: Moment<M>,
     ) -> Result<Past<M>> {
         let Choice {
             from,
             snapshot,
             begun,
+            time,
         } = self.choose(&wanted)?;
         let origin = begun.as_ref().and_then(|it| it.origin.as_ref());
-        let goal = match (wanted, origin) {
-            (_, Some(origin)) => Goal::Index(origin.index),
-            (Moment::At(time), _) => Goal::Time(nanos(time)),
-            (Moment::Revision(revision, read), _) => Goal::Revision(revision, read),
-            _ => Goal::Segment(from.end.name.number),
+        let goal = match (wanted, origin, time) {
+            (_, Some(origin), _) => Goal::Index(origin.index),
+            (_, _, Some(time)) => Goal::Time(time),
+            (Moment::Revision(revision, read), ..) => Goal::Revision(revision, read),
+            _ => Goal::End,
         };
-        let (mut replay, first, snapshot) = self.bucket.load_intact(machines, &from, snapshot)?;
-        let segments = Segments::from(&self.bucket, from.id, first)?;
-        let until = follow(&mut replay, segments, &goal, &from)?;
-        if let Goal::Revision(wanted, read) = goal
-            && read(replay.machine()) != wanted
-        {
-            let why = "one entry has raised the revision past it";
-            return Err(ArchiveError::NoSuchMoment(why.into()));
+        let mut pass = |goal: &Goal<M>| -> Result<_> {
+            let (mut replay, first, snapshot) =
+                self.bucket.load_intact(&mut machines, &from, snapshot)?;
+            let segments = Segments::from(&self.bucket, from.id, first)?;
+            let until = follow(&mut replay, segments, goal, &from)?;
+            Ok((replay, snapshot, until))
+        };
+        let (mut replay, mut snapshot, until) = pass(&goal)?;
+        if let Goal::Revision(wanted, read) = goal {
+            // Entries that don't raise the revision, such as a change of permissions, belong to it.
+            if goal.is_met_by(&replay) {
+                let last = Goal::Index(replay.position().index.saturating_sub(1));
+                drop(replay);
+                (replay, snapshot, _) = pass(&last)?;
+            }
+            if read(replay.machine()) != wanted {
+                let why = "one entry has raised the revision past it, or it is not archived yet";
+                return Err(ArchiveError::NoSuchMoment(why.into()));
+            }
         }
-        let time = match goal {
-            Goal::Time(time) => time,
-            Goal::Segment(_) => until,
-            Goal::Revision(..) | Goal::Index(_) => origin.map_or(replay.time(), |it| it.time),
+        let time = match (wanted, origin, goal) {
+            (Moment::At(time), ..) => time,
+            (_, Some(origin), _) => moment(origin.time),
+            (.., Goal::Time(time)) => from.clock.at(time),
+            (.., Goal::End) => from.clock.at(until),
+            _ => from.clock.at(replay.time()),
         };
-        let (history, time) = (from.id, moment(time));
         Ok(Past {
-            history,
+            history: from.id,
             time,
             replay,
             snapshot,
+            clock: from.clock,
             begun,
             bucket: self.bucket.clone(),
         })
@@ -111,7 +130,7 @@ fn follow<M: StateMachine>(
             {
                 return Ok(until);
             }
-            Ok(None) if matches!(*goal, Goal::Segment(last) if last < segments.expected.number) => {
+            Ok(None) if goal.ends_before(segments.expected, &history.end) => {
                 return Ok(until);
             }
             Ok(None) => return Err(gap(history, segments.expected)),
@@ -140,12 +159,17 @@ fn gap(history: &Candidate, missing: SegmentName) -> ArchiveError {
         .find(|it| it.segment > missing.number);
     ArchiveError::Gap {
         history: history.id,
-        after: moment(missing.from),
-        until: next.map(|it| moment(it.time)),
+        after: history.clock.at(missing.from),
+        until: next.map(|it| history.clock.at(it.time)),
     }
 }
 
 impl<M: StateMachine> Goal<M> {
+    /// Returns whether the goal is reached if the chain, which has this end, lacks a segment.
+    fn ends_before(&self, missing: SegmentName, end: &End) -> bool {
+        matches!(self, Self::End | Self::Revision(..)) && end.name.number < missing.number
+    }
+
     fn is_before(&self, next: &Entry, replay: &Replay<M>) -> bool {
         match *self {
             Self::Time(time) => next.time > time,
@@ -162,9 +186,9 @@ impl<M: StateMachine> Goal<M> {
 
     fn is_met_by(&self, replay: &Replay<M>) -> bool {
         match *self {
-            Self::Revision(revision, read) => read(replay.machine()) >= revision,
+            Self::Revision(revision, read) => read(replay.machine()) > revision,
             Self::Index(index) => replay.position().index >= index,
-            Self::Segment(_) | Self::Time(_) => false,
+            Self::End | Self::Time(_) => false,
         }
     }
 }

@@ -241,8 +241,9 @@ fn a_damaged_last_segment_is_told_and_stops_neither_restores_nor_the_next_writer
     Member::of(replica, &archive, QUICK)
         .flushed()
         .archive("after");
+    let continued = archive.contents().expect("it is listed").0[1].id;
     assert_eq!(
-        replay(&archive, Moment::Newest)
+        replay(&archive.in_history(continued), Moment::Newest)
             .expect("it is there")
             .revision(),
         2

@@ -1,6 +1,8 @@
 //! Groups in memory with an archive in memory.
 
 mod archiver;
+mod choice;
+mod clocks;
 mod failures;
 mod histories;
 mod http;
@@ -27,6 +29,9 @@ const QUICK: Settings = Settings {
     snapshot_interval: Duration::from_secs(3_600),
     retention: Duration::from_secs(3_600),
 };
+
+/// A command that does not raise the revision.
+const SETTING: &str = "setting";
 
 /// All commands, each with its time.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -55,7 +60,7 @@ impl StateMachine for List {
 
 impl List {
     fn revision(&self) -> u64 {
-        self.0.len() as u64
+        self.0.iter().filter(|it| it.1 != SETTING).count() as u64
     }
 
     fn at(&self, time: SystemTime) -> Self {
@@ -131,7 +136,10 @@ fn archive() -> (Arc<FaultyStore>, Archive) {
 }
 
 fn replay(archive: &Archive, moment: Moment<List>) -> Result<List, ArchiveError> {
-    Ok(archive.replay(List::default(), moment)?.machine().clone())
+    Ok(archive
+        .replay_with(|| Ok(List::default()), moment)?
+        .machine()
+        .clone())
 }
 
 /// Returns the spans of each history.

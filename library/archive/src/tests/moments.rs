@@ -1,5 +1,7 @@
 //! Each moment comes back as it was.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use little_raft::status::State;
 
 use super::*;
@@ -98,6 +100,59 @@ fn the_archive_follows_by_itself_and_says_that_an_idle_group_did_nothing() {
     until("the later moment", || {
         replay(&archive, Moment::At(later)).is_ok_and(|it| it.revision() == 1)
     });
+}
+
+#[test]
+fn revision_includes_later_commands_that_do_not_raise_it() {
+    let (_, archive) = archive();
+    let member = Member::alone(&archive);
+    for command in ["one", SETTING, SETTING, "two", SETTING] {
+        member.archive(command);
+    }
+    let all = member.list();
+    for (revision, commands) in [(0, 0), (1, 3), (2, 5)] {
+        let past = replay(&archive, Moment::Revision(revision, List::revision));
+        assert_eq!(past.unwrap().0, all.0[..commands]);
+    }
+}
+
+#[test]
+fn idle_cluster_can_be_restored_to_the_present() {
+    let (_, mut archive) = archive();
+    // The reader waits until twice the idle interval has passed, which a loaded host needs.
+    let settings = Settings {
+        max_lag: Duration::from_secs(2),
+        ..QUICK
+    };
+    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, settings).flushed();
+    member.archive("one");
+    // A reader looks at the wall clock when it finds that the archive ends too early.
+    static HAS_MISSED: AtomicBool = AtomicBool::new(false);
+    archive.wall = || {
+        HAS_MISSED.store(true, Ordering::SeqCst);
+        SystemTime::now()
+    };
+    let now = SystemTime::now() + Duration::from_millis(10);
+    until("that time", || now.elapsed().is_ok());
+    std::thread::scope(|scope| {
+        let replaying = scope.spawn(|| replay(&archive, Moment::At(now)));
+        until("the reader", || {
+            HAS_MISSED.load(Ordering::SeqCst) || replaying.is_finished()
+        });
+        // This writes the empty segment early.
+        member.flush();
+        assert_eq!(replaying.join().unwrap().unwrap(), member.list());
+    });
+}
+
+#[test]
+fn time_after_the_cluster_stopped_is_rejected() {
+    let (_, archive) = archive();
+    Member::alone(&archive).stop();
+    let time = SystemTime::now() + Duration::from_millis(200);
+    until("that time", || time.elapsed().is_ok());
+    let error = replay(&archive, Moment::At(time)).unwrap_err().to_string();
+    assert!(error.contains("archived nothing since then"), "{error}");
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn corrupted_snapshot_falls_back_to_an_older_one() {
         let corrupt = async move { store.put(&name.into(), "garbage".into()).await };
         archive.bucket.wait(corrupt).expect("run").expect("put");
     }
-    let error = replay(&archive, Moment::Newest);
+    let error = archive.replay(List::default(), Moment::Newest).map(drop);
     assert!(
         matches!(error, Err(ArchiveError::Damaged { .. })),
         "{error:?}"

@@ -12,7 +12,7 @@ mod writer;
 
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use little_raft::status::State;
 use little_raft::{Replica, StateMachine};
@@ -26,6 +26,7 @@ use self::task::Task;
 use self::writer::Writer;
 use crate::Archive;
 use crate::bucket::Bucket;
+use crate::clock::Sample;
 use crate::error::{ArchiveError, Result};
 
 /// How long a stopping archiver waits for a quorum, which may have stopped already.
@@ -61,6 +62,7 @@ pub struct Archiver<M: StateMachine> {
     replica: Replica<M>,
     progress: Arc<Progress>,
     task: Task<()>,
+    wall: fn() -> SystemTime,
     stopping: CancellationToken,
     pub(crate) drain_timeout: Duration,
 }
@@ -71,6 +73,7 @@ struct Job<M: StateMachine> {
     replica: Replica<M>,
     settings: Settings,
     revision: fn(&M) -> u64,
+    wall: fn() -> SystemTime,
     progress: Arc<Progress>,
     stopping: CancellationToken,
 }
@@ -103,7 +106,7 @@ impl Archive {
         revision: fn(&M) -> u64,
     ) -> Result<Archiver<M>> {
         let (replica, progress) = (replica.clone(), Progress::new(settings.max_lag));
-        let stopping = CancellationToken::new();
+        let (stopping, wall) = (CancellationToken::new(), self.wall);
         let shared = (replica.clone(), progress.clone(), stopping.clone());
         let task = Task::start("archive", &self.bucket, move |bucket| {
             let (replica, progress, stopping) = shared;
@@ -116,6 +119,7 @@ impl Archive {
                 replica,
                 settings,
                 revision,
+                wall,
                 progress,
                 stopping,
             }
@@ -125,6 +129,7 @@ impl Archive {
             replica,
             progress,
             task,
+            wall,
             stopping,
             drain_timeout: DRAIN_TIMEOUT,
         })
@@ -134,7 +139,11 @@ impl Archive {
 impl<M: StateMachine> Archiver<M> {
     /// Returns how the archive is doing, as far as this replica knows.
     pub fn status(&self) -> Status {
-        self.progress.status()
+        let Sample { cluster, wall } = Sample::read(|| self.replica.time(), self.wall);
+        Status {
+            clock_offset: Duration::from_nanos(wall.abs_diff(cluster)),
+            ..self.progress.status()
+        }
     }
 
     /// Waits until all that was acknowledged so far can be restored. Returns `false` after `timeout`, or if this replica doesn't lead.

@@ -51,7 +51,8 @@ fn keep_from(bucket: &Bucket, history: HistoryId, oldest: u64) -> Result<()> {
     remove_before(bucket, history, kept.begun, kept.first)
 }
 
-/// Removes the parts of snapshots that were begun before this time, and the segments before `first`.
+/// Removes the parts of snapshots that were begun before this time, and the segments and
+/// clock samples before `first`.
 fn remove_before(
     bucket: &Bucket,
     history: HistoryId,
@@ -62,6 +63,11 @@ fn remove_before(
     for folder in folders.iter().filter(|it| **it < history.parts_of(begun)) {
         bucket.delete_folder(folder)?;
     }
+    // The last sample before the first segment has the offset at its start.
+    let mut samples = bucket.samples(history)?;
+    samples.retain(|it| it.cluster <= first.from);
+    samples.pop();
+    bucket.delete(samples.iter().map(|it| it.path(history)))?;
     let hours = bucket.hours(history, SegmentName::BEGIN)?;
     for hour in hours.iter().filter(|it| **it <= first.folder(history)) {
         let old = bucket.segments(hour)?.into_iter().filter(|it| *it < first);

@@ -5,11 +5,16 @@ use little_raft::storage::Entry;
 use little_raft::{Position, StateMachine};
 
 use super::Job;
+use crate::clock::Sample;
 use crate::error::{ArchiveError, Result};
 use crate::history::History;
 use crate::names::SegmentName;
 use crate::segment::{End, Segment};
 use crate::time::length;
+
+/// An idle cluster writes an empty segment after this multiple of the maximum lag, as proof that
+/// nothing has happened. A restore to a more recent time waits for it.
+pub(super) const IDLE: u32 = 10;
 
 impl<M: StateMachine> Job<M> {
     pub(super) fn entries(&self, first: u64, bytes_max: usize) -> Result<Vec<Entry>> {
@@ -22,12 +27,20 @@ impl<M: StateMachine> Job<M> {
     pub(super) fn begin(&self, history: &History) -> Result<End> {
         match self.bucket.create(&history.path(), history)? {
             true => Err(ArchiveError::Unconditional(self.bucket.url.to_string())),
-            false => self.mark_gap(history, SegmentName::BEGIN),
+            false => {
+                let clock = Sample::in_sync(self.replica.time());
+                self.mark_gap(history, SegmentName::BEGIN, clock)
+            }
         }
     }
 
     /// Writes a segment without entries. It says that the chain goes on from what is applied now.
-    pub(super) fn mark_gap(&self, history: &History, name: SegmentName) -> Result<End> {
+    pub(super) fn mark_gap(
+        &self,
+        history: &History,
+        name: SegmentName,
+        clock: Sample,
+    ) -> Result<End> {
         let now = self.replica.time();
         self.barrier()?;
         let status = self.replica.status();
@@ -40,17 +53,26 @@ impl<M: StateMachine> Job<M> {
             entries => entries?.first().map(|it| (it.position, it.time)),
         };
         let last = last.ok_or(ArchiveError::Interrupted("the log is still being flushed"))?;
-        let end = self.end(name, name.number + 2, now.max(name.from), last)?;
+        let end = self.end(
+            history,
+            name,
+            name.number + 2,
+            now.max(name.from),
+            last,
+            clock,
+        )?;
         let entries = Vec::new();
         self.create(history, Segment { end, entries })
     }
 
     pub(super) fn end(
         &self,
+        history: &History,
         name: SegmentName,
         run: u64,
         until: u64,
         last: (Position, u64),
+        clock: Sample,
     ) -> Result<End> {
         Ok(End {
             name,
@@ -60,6 +82,9 @@ impl<M: StateMachine> Job<M> {
             directories: self.directories()?,
             revision: self.read_revision()?,
             retention: length(self.settings.retention),
+            idle_interval: length(self.lags(IDLE)),
+            clock,
+            history: history.clone(),
         })
     }
 

@@ -24,6 +24,8 @@ pub struct Status {
     pub last_snapshot: Option<SystemTime>,
     /// The last error since the archive was up to date. It may name the store's address.
     pub error: Option<String>,
+    /// The difference between this replica's wall clock and cluster time, in either direction.
+    pub clock_offset: Duration,
 }
 
 /// The news that the writer shares with other threads.
@@ -69,6 +71,7 @@ impl Progress {
             behind_since: behind_since.or(known.missing_since).map(moment),
             last_snapshot: known.last_snapshot.map(moment),
             error: known.error.clone(),
+            clock_offset: Duration::ZERO,
         }
     }
 

@@ -9,8 +9,10 @@ use std::time::Instant;
 use little_raft::StateMachine;
 use little_raft::export::ExportError;
 
+use super::segments::IDLE;
 use super::snapshots::Snapshots;
 use super::{Job, LOOK};
+use crate::clock::{Recorder, Sample};
 use crate::error::{ArchiveError, Result};
 use crate::history::History;
 use crate::segment::{End, Segment};
@@ -18,8 +20,6 @@ use crate::time::{Utc, length, moment};
 
 /// The most bytes of entries in a segment, unless one entry has more.
 const SEGMENT_BYTES_MAX: usize = 4 << 20;
-/// An idle group writes an empty segment after so many times the greatest lag. It says that nothing has happened.
-const IDLE: u32 = 60;
 /// A writer looks after so many times the greatest lag whether its history is still there.
 const CHECK: u32 = 10;
 
@@ -28,6 +28,7 @@ pub(super) struct Writer<'a, M: StateMachine> {
     history: History,
     end: End,
     snapshots: Snapshots,
+    clock: Recorder,
     checked: Instant,
 }
 
@@ -40,6 +41,12 @@ impl<'a, M: StateMachine> Writer<'a, M> {
             Some(end) => end,
             None => job.begin(&history)?,
         };
+        if job.bucket.find(&history.path())?.is_none() {
+            // The parts of an unfinished snapshot may have disappeared along with the record.
+            *former = None;
+            job.bucket.create(&history.path(), &history)?;
+        }
+        let clock = Recorder::resume(job.bucket.samples(history.id)?.pop(), end.clock);
         let newest = job.bucket.snapshots(history.id)?.pop();
         let goes_on = |it: &Self| {
             (it.history.id, it.end.run) == (history.id, end.run) && it.end.name <= end.name
@@ -52,6 +59,7 @@ impl<'a, M: StateMachine> Writer<'a, M> {
             history,
             end,
             snapshots,
+            clock,
             checked: Instant::now(),
         };
         writer.tell_progress();
@@ -61,6 +69,7 @@ impl<'a, M: StateMachine> Writer<'a, M> {
     /// Does what is due. Returns whether the chain has caught up.
     pub fn step(&mut self) -> Result<bool> {
         let (job, now, begun) = (self.job, self.job.replica.time(), Instant::now());
+        self.record_clock()?;
         self.snapshots.prune(job, &self.history)?;
         self.snapshots.advance(job, self.history.id, &self.end);
         let has_caught_up = !self.is_segment_due(now) || self.append()?;
@@ -70,6 +79,15 @@ impl<'a, M: StateMachine> Writer<'a, M> {
             job.progress.is_up_to_date(now, begun);
         }
         Ok(has_caught_up)
+    }
+
+    /// Archives the offset between the wall clock and cluster time if it has changed.
+    fn record_clock(&mut self) -> Result<()> {
+        let now = Sample::read(|| self.job.replica.time(), self.job.wall);
+        for sample in self.clock.observe(now).into_iter().flatten() {
+            self.job.bucket.put(&sample.path(self.history.id), &[])?;
+        }
+        Ok(())
     }
 
     fn tell_progress(&self) {
@@ -118,10 +136,12 @@ impl<'a, M: StateMachine> Writer<'a, M> {
             last.1
         };
         let end = job.end(
+            &self.history,
             self.end.next(),
             self.end.run,
             until.max(self.end.until),
             last,
+            self.clock.latest,
         )?;
         self.end = job.create(&self.history, Segment { end, entries })?;
         Ok(has_caught_up)
@@ -146,7 +166,9 @@ impl<'a, M: StateMachine> Writer<'a, M> {
     /// Goes on behind the entries that the log has lost.
     fn skip(&mut self) -> Result<()> {
         let since = Utc(moment(self.end.restorable_until()));
-        self.end = self.job.mark_gap(&self.history, self.end.next())?;
+        self.end = self
+            .job
+            .mark_gap(&self.history, self.end.next(), self.clock.latest)?;
         tracing::warn!(
             "the archive has a gap after {since}: the log no longer has those entries; it goes on with a snapshot"
         );
@@ -163,9 +185,7 @@ impl<'a, M: StateMachine> Writer<'a, M> {
         for name in snapshot.into_iter().chain([self.history.path()]) {
             if self.job.bucket.find(&name)?.is_none() {
                 let url = &self.job.bucket.url;
-                tracing::warn!(
-                    "the object {name} has disappeared from {url}; the archive goes on with a snapshot"
-                );
+                tracing::warn!("the object {name} has disappeared from {url}; it will be replaced");
                 return Err(ArchiveError::damaged(&name, "is missing"));
             }
         }

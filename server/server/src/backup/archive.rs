@@ -27,12 +27,13 @@ pub enum ArchiveCommand {
         #[command(flatten)]
         key: KeyArgs,
     },
-    /// List the largest deletions of late, each with the revision before it.
+    /// List the largest recent deletions, each with the revision before it. Deletions in quick
+    /// succession count as one.
     Deletions {
         /// Moment from which to look, like '2026-12-20 03:00' in UTC. All writes since then are replayed.
         #[arg(long, value_name = "TIME", default_value = "1h ago", value_parser = time::parse)]
         since: SystemTime,
-        /// History in which to look; needed only if several clusters write to the archive.
+        /// History in which to look; required if more than one could be meant.
         #[arg(long, value_name = "ID")]
         from_history: Option<HistoryId>,
         /// The archive.
@@ -101,7 +102,7 @@ pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), Snap
         } => {
             let request = keys.request()?;
             // Whoever knows `get --rev` means the same here.
-            if request.revision > 0 && moment.moment.at.is_none() {
+            if request.revision > 0 && !moment.moment.has_time() {
                 moment.revision = moment.revision.or(Some(request.revision.unsigned_abs()));
             }
             let archive = moment.moment.open(&archive.archive_url);

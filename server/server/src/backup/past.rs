@@ -22,8 +22,8 @@ pub struct PastArgs {
     /// The moment by its time.
     #[command(flatten)]
     pub moment: MomentArgs,
-    /// Revision of the archive, in place of --at.
-    #[arg(long, conflicts_with = "at")]
+    /// Revision of the archive, in place of --at: the last state in which it was current.
+    #[arg(long, conflicts_with_all = ["at", "at_cluster_time"])]
     pub revision: Option<u64>,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct PastStore {
 
 impl PastArgs {
     pub(super) fn is_given(&self) -> bool {
-        self.moment.at.is_some() || self.moment.from_history.is_some() || self.revision.is_some()
+        self.moment.has_time() || self.moment.from_history.is_some() || self.revision.is_some()
     }
 
     /// Replays the chosen moment, or the beginning of a restored history. The temporary directory is made in `parent`.

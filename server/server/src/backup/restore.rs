@@ -49,7 +49,7 @@ pub struct RestoreArgs {
     #[command(flatten)]
     pub moment: PastArgs,
     /// History that the restore of the first member has opened and printed. The other members get it in place of a moment.
-    #[arg(long, value_name = "ID", conflicts_with_all = ["at", "revision", "from_history"])]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["at", "at_cluster_time", "revision", "from_history"])]
     pub history: Option<HistoryId>,
     /// Whether to write the data directory and the archive.
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! The metrics of the archive. Every member reports its lag, and only the leader reports the rest.
+//! The metrics of the archive. Every member reports its lag and its clock offset.
 
 use std::time::SystemTime;
 
@@ -11,6 +11,7 @@ pub(super) struct ArchiveMetrics {
     is_writer: IntGauge,
     behind_since: IntGauge,
     last_snapshot: IntGauge,
+    clock_offset: IntGauge,
 }
 
 impl ArchiveMetrics {
@@ -28,6 +29,10 @@ impl ArchiveMetrics {
                 "little_raft_archive_last_snapshot_timestamp_seconds",
                 "When the newest snapshot was archived.",
             ),
+            clock_offset: to.gauge(
+                "little_raft_archive_clock_offset_seconds",
+                "Absolute difference between this member's wall clock and cluster time.",
+            ),
         }
     }
 
@@ -39,5 +44,6 @@ impl ArchiveMetrics {
         self.is_writer.set(status.is_writer.into());
         self.behind_since.set(seconds(status.behind_since));
         self.last_snapshot.set(seconds(status.last_snapshot));
+        self.clock_offset.set(signed(status.clock_offset.as_secs()));
     }
 }

@@ -47,15 +47,6 @@ impl Applied {
         keys.sum::<usize>() > SHORT_MAX
     }
 
-    /// Returns the number of keys that a deletion or a transaction has deleted.
-    pub fn deleted(&self) -> i64 {
-        match &self.answer {
-            Answer::DeleteRange(deletion) => deletion.deleted,
-            Answer::Txn(txn) => deleted(txn),
-            _ => 0,
-        }
-    }
-
     /// Reads the values, and returns the answer.
     ///
     /// # Errors
@@ -79,19 +70,6 @@ impl Applied {
         }
         Ok(answer)
     }
-}
-
-fn deleted(txn: &TxnResponse) -> i64 {
-    let count = |response: &Response| match response {
-        Response::ResponseDeleteRange(deletion) => deletion.deleted,
-        Response::ResponseTxn(nested) => deleted(nested),
-        _ => 0,
-    };
-    txn.responses
-        .iter()
-        .flat_map(|it| &it.response)
-        .map(count)
-        .sum()
 }
 
 type Pages<'a> = &'a mut dyn Iterator<Item = Result<Page, StoreError>>;

@@ -251,6 +251,16 @@ impl Store {
         self.shared().read().revision.unsigned_abs()
     }
 
+    /// Returns the keys that were deleted after `revision`. Call it before those deletions are
+    /// committed, because it only sees records in memory.
+    pub(crate) fn deleted_after(&self, revision: u64) -> Vec<Bytes> {
+        let state = self.shared().read();
+        let newest_first = state.recent.iter().rev();
+        let later = newest_first.take_while(|(it, _)| it.main.unsigned_abs() > revision);
+        let deleted = later.filter(|(_, record)| record.is_tombstone());
+        deleted.map(|(_, record)| record.key.clone()).collect()
+    }
+
     /// Makes everything committed durable, and removes what was compacted.
     ///
     /// # Errors

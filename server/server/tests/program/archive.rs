@@ -111,8 +111,7 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
     until("a snapshot after the deletion", || snapshots() > so_far + 1);
 
     let deletions = archive.look(&["deletions"]).expect("they are listed");
-    let the_one =
-        format!(": 1 key from the first one on; the moment before is --revision {good_revision}\n");
+    let the_one = format!(": 1 key \"key\"; the moment before is --revision {good_revision}\n");
     assert!(
         deletions.ends_with(&the_one) && deletions.lines().count() == 2,
         "{deletions}"
@@ -184,6 +183,51 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
         )),
         "{list}"
     );
+}
+
+#[test]
+fn restore_to_the_revision_before_a_deletion_keeps_authentication() {
+    let archive = Archive::new();
+    let mut server = Server::ours_with(&[&archive.flags()[..], &["--name", "default"]].concat());
+    let url = server.client_url.clone();
+    archive.put(&url, "secret");
+    let before = revision(&url).to_string();
+    soon(&url, &["user", "add", "root:password"]);
+    soon(&url, &["user", "grant-role", "root", "root"]);
+    soon(&url, &["auth", "enable"]);
+    soon(&url, &["--user=root:password", "del", "key"]);
+    until("the deletion", || {
+        archive.look(&["get", "key"]).is_ok_and(|it| it.is_empty())
+    });
+    server.kill();
+    remove_data(&server);
+
+    archive.restore(&server, &["--revision", &before]).unwrap();
+    server.restart();
+    let value = soon(&url, &["--user=root:password", "get", "key"]);
+    assert_eq!(value, "key\nsecret\n");
+    assert!(ended(&["--endpoints", &url, "get", "key"]).is_err());
+}
+
+#[test]
+fn deletions_include_keys_of_a_lease() {
+    let archive = Archive::new();
+    let server = Server::ours_with(&archive.flags());
+    let url = &server.client_url;
+    archive.put(url, "first");
+    let granted = soon(url, &["lease", "grant", "600"]);
+    let lease = granted.split(' ').nth(1).unwrap();
+    for key in ["/services/a", "/services/b"] {
+        soon(url, &["put", key, "up", "--lease", lease]);
+    }
+    let before = revision(url);
+    soon(url, &["lease", "revoke", lease]);
+    archive.put(url, "last");
+
+    let deletions = archive.look(&["deletions"]).unwrap();
+    let what = "2 keys with prefix \"/services/\" (lease expired or revoked)";
+    let line = format!("{what}; the moment before is --revision {before}\n");
+    assert!(deletions.ends_with(&line), "{deletions}");
 }
 
 #[test]

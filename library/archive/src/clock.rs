@@ -1,0 +1,348 @@
+//! Translates between cluster time and wall-clock time.
+//!
+//! Entries and object names use cluster time, which follows a jump of the leader's wall clock by
+//! only 0.1 s per second. Users think in wall-clock time, so the writer archives [`Sample`]s of
+//! both clocks, and readers interpolate between them.
+
+use std::time::SystemTime;
+
+use little_raft_core::codec_struct;
+
+use crate::time::{moment, nanos};
+
+/// The change of the offset, in nanoseconds, at which the writer archives a sample. A larger change
+/// between two consecutive samples is therefore a jump.
+const STEP: u64 = 1_000_000_000;
+/// An offset that has shrunk below this many nanoseconds counts as zero.
+const SETTLED: u64 = STEP / 10;
+
+/// A simultaneous reading of both clocks, in nanoseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Sample {
+    pub cluster: u64,
+    pub wall: u64,
+}
+
+codec_struct! { Sample { cluster, wall } }
+
+impl Sample {
+    /// Reads both clocks, and repeats that if the thread was preempted in between.
+    pub fn read(cluster: impl Fn() -> u64, wall: fn() -> SystemTime) -> Self {
+        loop {
+            let (before, cluster, wall) = (nanos(wall()), cluster(), nanos(wall()));
+            if wall.abs_diff(before) < SETTLED / 2 {
+                return Self { cluster, wall };
+            }
+        }
+    }
+
+    /// Returns a sample with an offset of zero.
+    pub fn in_sync(time: u64) -> Self {
+        Self {
+            cluster: time,
+            wall: time,
+        }
+    }
+
+    /// Returns how far the wall clock is ahead of cluster time.
+    fn offset(self) -> i128 {
+        i128::from(self.wall) - i128::from(self.cluster)
+    }
+
+    /// Returns how much the offset differs from that of another sample.
+    fn drift(self, other: Self) -> u64 {
+        saturate((self.offset() - other.offset()).abs())
+    }
+
+    fn wall_at(self, cluster: u64) -> u64 {
+        saturate(i128::from(cluster) + self.offset())
+    }
+
+    fn cluster_at(self, wall: u64) -> u64 {
+        saturate(i128::from(wall) - self.offset())
+    }
+
+    /// Returns the sample with the same offset at another cluster time.
+    fn moved_to(self, cluster: u64) -> Self {
+        let wall = self.wall_at(cluster);
+        Self { cluster, wall }
+    }
+}
+
+fn saturate(value: i128) -> u64 {
+    u64::try_from(value.max(0)).unwrap_or(u64::MAX)
+}
+
+/// Decides which samples the writer archives.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Recorder {
+    archived: Sample,
+    /// The newest sample. Its offset is within [`STEP`] of the archived one.
+    pub latest: Sample,
+}
+
+impl Recorder {
+    /// Continues after the last archived sample and the sample of the last segment.
+    pub fn resume(archived: Option<Sample>, latest: Sample) -> Self {
+        let archived = archived.unwrap_or_default();
+        let latest = latest.max(archived);
+        Self { archived, latest }
+    }
+
+    /// Takes a new reading, and returns the samples to archive, if any. The previous reading is one
+    /// of them, so that readers can locate a jump precisely.
+    pub fn observe(&mut self, mut now: Sample) -> Option<[Sample; 2]> {
+        // After a restart, cluster time can be earlier than the end of the archive.
+        now.cluster = now.cluster.max(self.latest.cluster.saturating_add(1));
+        let was_in_sync = self.archived.offset() == 0;
+        if now.wall.abs_diff(now.cluster) < if was_in_sync { STEP } else { SETTLED } {
+            now = Sample::in_sync(now.cluster);
+        }
+        let previous = std::mem::replace(&mut self.latest, now);
+        let has_settled = now.offset() == 0 && !was_in_sync;
+        (has_settled || now.drift(self.archived) >= STEP).then(|| {
+            self.archived = now;
+            [previous, now]
+        })
+    }
+}
+
+/// The leader's wall clock over the course of one history.
+#[derive(Clone, Debug)]
+pub struct WallClock {
+    /// Ordered by cluster time, and never empty.
+    samples: Vec<Sample>,
+}
+
+/// The result of translating a wall-clock time to cluster time.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Translation {
+    /// The time is before or after the range that was searched.
+    Outside,
+    Unique(u64),
+    /// The wall clock skipped or repeated the time. These cluster times could be meant.
+    Ambiguous(Vec<u64>),
+}
+
+impl WallClock {
+    /// Combines the archived samples with the sample of the last segment.
+    pub(crate) fn new(mut samples: Vec<Sample>, latest: Sample) -> Self {
+        samples.push(latest);
+        samples.sort();
+        samples.dedup();
+        Self { samples }
+    }
+
+    /// Returns what the wall clock showed at a cluster time, such as
+    /// [`Entry::time`](little_raft::Entry::time).
+    pub fn at(&self, cluster: u64) -> SystemTime {
+        moment(self.sample_at(cluster).wall)
+    }
+
+    fn sample_at(&self, cluster: u64) -> Sample {
+        let next = self.samples.partition_point(|it| it.cluster <= cluster);
+        let from = self.samples[next.saturating_sub(1)];
+        match self.samples.get(next) {
+            Some(&to) if next > 0 && is_steady(from, to) => {
+                let wall = interpolate(cluster, [from.cluster, to.cluster], [from.wall, to.wall]);
+                Sample { cluster, wall }
+            }
+            _ => from.moved_to(cluster),
+        }
+    }
+
+    /// Returns the wall-clock times before and after each jump.
+    pub(crate) fn jumps(&self) -> Vec<(SystemTime, SystemTime)> {
+        let pairs = self.samples.windows(2);
+        let jumps = pairs.filter(|it| it[0].drift(it[1]) >= STEP && !is_steady(it[0], it[1]));
+        jumps
+            .map(|it| (moment(it[0].wall), moment(it[1].wall)))
+            .collect()
+    }
+
+    /// Finds the cluster time in `first..=last` at which the wall clock showed `time`.
+    pub(crate) fn find(&self, time: SystemTime, first: u64, last: u64) -> Translation {
+        let wall = nanos(time);
+        let (mut exact, mut uncertain, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
+        for pair in self.between(first, last).windows(2) {
+            let (from, to) = (pair[0], pair[1]);
+            let is_between = (from.wall..=to.wall).contains(&wall);
+            let either_offset = [from.cluster_at(wall), to.cluster_at(wall)];
+            if is_steady(from, to) {
+                let cluster = interpolate(wall, [from.wall, to.wall], [from.cluster, to.cluster]);
+                exact.extend(is_between.then_some(cluster));
+            } else if is_near_jump(wall, from, to) {
+                uncertain.extend(either_offset);
+            } else if is_between {
+                skipped.extend(either_offset);
+            }
+        }
+        let is_certain = !exact.is_empty() && uncertain.is_empty();
+        // A time that one jump skipped is still unique if the clock was set back and showed it.
+        let mut all = match exact.is_empty() && uncertain.is_empty() {
+            true => skipped,
+            false => [exact, uncertain].concat(),
+        };
+        all.sort();
+        all.dedup_by(|later, earlier| *later - *earlier < STEP / 2);
+        match all[..] {
+            [] => Translation::Outside,
+            [cluster] if is_certain => Translation::Unique(cluster),
+            _ => Translation::Ambiguous(all),
+        }
+    }
+
+    /// Returns the samples that cover a range of cluster time.
+    fn between(&self, first: u64, last: u64) -> Vec<Sample> {
+        let inner = self.samples.iter().copied();
+        let inner = inner.filter(|it| first < it.cluster && it.cluster < last);
+        // A jump that is in progress at `last` must remain visible.
+        let next = self.samples.partition_point(|it| it.cluster < last);
+        let end = match self.samples[next.saturating_sub(1)..] {
+            [from, to, ..] if next > 0 && !is_steady(from, to) => to,
+            _ => self.sample_at(last),
+        };
+        let start = [self.sample_at(first)].into_iter();
+        start.chain(inner).chain([end]).collect()
+    }
+}
+
+/// Returns whether both clocks ran at about the same rate between two samples.
+fn is_steady(from: Sample, to: Sample) -> bool {
+    let (drift, elapsed) = (from.drift(to), to.cluster.saturating_sub(from.cluster));
+    drift < STEP && drift <= elapsed / 2 + SETTLED
+}
+
+/// Returns whether the wall clock may have shown `wall` between two samples that enclose a jump.
+fn is_near_jump(wall: u64, from: Sample, to: Sample) -> bool {
+    let elapsed = to.cluster.saturating_sub(from.cluster).max(STEP);
+    let is_within = |distance: Option<u64>| distance.is_some_and(|it| it <= elapsed);
+    is_within(wall.checked_sub(from.wall)) || is_within(to.wall.checked_sub(wall))
+}
+
+/// Maps `value` linearly from one interval to another.
+fn interpolate(value: u64, from: [u64; 2], to: [u64; 2]) -> u64 {
+    let [value, x0, x1, y0, y1] = [value, from[0], from[1], to[0], to[1]].map(i128::from);
+    let scaled = (value - x0).saturating_mul(y1 - y0).checked_div(x1 - x0);
+    saturate(y0 + scaled.unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TICK: u64 = STEP / 2;
+    const START: u64 = 1_000_000 * STEP;
+
+    /// A leader whose cluster time follows its wall clock as in the library.
+    struct Leader {
+        now: Sample,
+        recorder: Recorder,
+        archived: Vec<Sample>,
+    }
+
+    impl Leader {
+        fn new() -> Self {
+            let now = Sample::in_sync(START);
+            Self {
+                now,
+                recorder: Recorder::resume(None, now),
+                archived: Vec::new(),
+            }
+        }
+
+        /// Lets time pass, and returns the readings.
+        fn run(&mut self, seconds: u64) -> Vec<Sample> {
+            let tick = |_| {
+                let (wall, cluster) = (self.now.wall + TICK, self.now.cluster + TICK);
+                let cluster = wall.clamp(cluster - TICK / 10, cluster + TICK / 10);
+                self.now = Sample { cluster, wall };
+                let samples = self.recorder.observe(self.now);
+                self.archived.extend(samples.into_iter().flatten());
+                self.now
+            };
+            (0..seconds * 2).map(tick).collect()
+        }
+
+        fn jump(&mut self, seconds: i64) {
+            self.now.wall = self.now.wall.saturating_add_signed(seconds * STEP as i64);
+        }
+
+        fn find(&self, wall: u64) -> Translation {
+            let latest = self.recorder.latest;
+            WallClock::new(self.archived.clone(), latest).find(moment(wall), START, latest.cluster)
+        }
+
+        fn assert_translates(&self, readings: &[Sample]) {
+            for reading in readings {
+                let found = self.find(reading.wall);
+                let is_close = |it: u64| it.abs_diff(reading.cluster) <= 2 * SETTLED;
+                assert!(
+                    matches!(found, Translation::Unique(it) if is_close(it)),
+                    "{reading:?}: {found:?}"
+                );
+            }
+        }
+
+        fn is_ambiguous(&self, wall: u64) -> bool {
+            matches!(self.find(wall), Translation::Ambiguous(_))
+        }
+    }
+
+    #[test]
+    fn correct_clock_needs_no_samples() {
+        let mut leader = Leader::new();
+        leader.run(100);
+        assert_eq!(leader.archived, []);
+        assert_eq!(leader.find(START + 7), Translation::Unique(START + 7));
+        assert_eq!(leader.find(START - 1), Translation::Outside);
+        assert_eq!(leader.find(leader.now.wall + 1), Translation::Outside);
+    }
+
+    #[test]
+    fn times_around_forward_jump_are_translated() {
+        let mut leader = Leader::new();
+        let before = leader.run(10);
+        leader.jump(60);
+        let after = leader.run(700);
+        leader.assert_translates(&before[..19]);
+        leader.assert_translates(&after[1..]);
+        assert!(leader.is_ambiguous(START + 40 * STEP));
+        assert!(leader.archived.len() <= 2 * 62);
+        let end = leader.now.wall;
+        assert_eq!(leader.find(end), Translation::Unique(end));
+    }
+
+    #[test]
+    fn repeated_times_are_ambiguous() {
+        let mut leader = Leader::new();
+        let before = leader.run(100);
+        leader.jump(-60);
+        let after = leader.run(700);
+        leader.assert_translates(&before[..76]);
+        assert!(after[..120].iter().all(|it| leader.is_ambiguous(it.wall)));
+        leader.assert_translates(&after[124..]);
+    }
+
+    #[test]
+    fn brief_jump_into_the_future_does_not_affect_later_times() {
+        let mut leader = Leader::new();
+        leader.run(10);
+        leader.jump(1_000_000);
+        leader.run(10);
+        leader.jump(-1_000_000);
+        let after = leader.run(100);
+        leader.assert_translates(&after[1..]);
+    }
+
+    #[test]
+    fn times_repeated_after_restart_are_ambiguous() {
+        let mut leader = Leader::new();
+        leader.run(100);
+        // Cluster time resumes at the last entry, although the archive ends later.
+        leader.now = Sample::in_sync(START + 50 * STEP);
+        let after = leader.run(100);
+        assert!(after[..99].iter().all(|it| leader.is_ambiguous(it.wall)));
+        leader.assert_translates(&after[104..]);
+    }
+}

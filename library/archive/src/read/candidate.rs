@@ -1,0 +1,131 @@
+//! Decides whether one history has a moment, and how it relates to other histories.
+
+use std::time::{Duration, SystemTime};
+
+use super::Moment;
+use crate::clock::{Translation, WallClock};
+use crate::error::{ArchiveError, Result};
+use crate::history::History;
+use crate::names::{HistoryId, SnapshotName};
+use crate::segment::End;
+use crate::time::{moment, nanos};
+
+/// The longest wait for the next segment of an idle cluster.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// A history that has at least one segment.
+#[derive(Clone)]
+pub(super) struct Candidate {
+    pub id: HistoryId,
+    /// Oldest first.
+    pub snapshots: Vec<SnapshotName>,
+    pub end: End,
+    pub clock: WallClock,
+}
+
+/// The start of a replay.
+pub(super) struct Choice {
+    pub from: Candidate,
+    pub snapshot: SnapshotName,
+    /// The history whose beginning is wanted.
+    pub begun: Option<History>,
+    /// The cluster time at which the replay ends, if a time is wanted.
+    pub time: Option<u64>,
+}
+
+impl Candidate {
+    /// Returns whether the moment is in this history. A gap is only detected by the replay.
+    pub fn has<M>(&self, wanted: &Moment<M>, all: &[Self]) -> bool {
+        let Some(first) = self.snapshots.first() else {
+            return false;
+        };
+        match *wanted {
+            Moment::Newest => !all.iter().any(|it| it.supersedes(self)),
+            Moment::Revision(wanted, _) => (first.revision..=self.end.revision).contains(&wanted),
+            _ => self.translate(wanted) != Translation::Outside,
+        }
+    }
+
+    /// Returns the cluster time of a moment that is given as a time.
+    fn translate<M>(&self, wanted: &Moment<M>) -> Translation {
+        let (Some(first), last) = (self.snapshots.first(), self.end.until) else {
+            return Translation::Outside;
+        };
+        match *wanted {
+            Moment::At(time) => self.clock.find(time, first.time, last),
+            Moment::ClusterTime(time) if (first.time..=last).contains(&nanos(time)) => {
+                Translation::Unique(nanos(time))
+            }
+            _ => Translation::Outside,
+        }
+    }
+
+    /// Returns the start of the replay for a moment that this history [has](Self::has).
+    pub fn start<M>(&self, wanted: &Moment<M>, since: Option<SystemTime>) -> Result<Choice> {
+        let time = match self.translate(wanted) {
+            Translation::Outside => None,
+            Translation::Unique(time) => Some(time),
+            Translation::Ambiguous(times) => {
+                return Err(ArchiveError::AmbiguousTime {
+                    history: self.id,
+                    cluster_times: times.into_iter().map(moment).collect(),
+                });
+            }
+        };
+        let mut snapshots = self.snapshots.iter().copied();
+        let snapshot = match (*wanted, time) {
+            (_, Some(time)) => snapshots.rfind(|it| it.time <= time),
+            (Moment::Revision(wanted, _), _) => snapshots.rfind(|it| it.revision <= wanted),
+            _ => Some(self.newest_snapshot(since)),
+        };
+        let missing = || ArchiveError::NoSuchMoment("no snapshot precedes it".into());
+        Ok(Choice {
+            from: self.clone(),
+            snapshot: snapshot.ok_or_else(missing)?,
+            begun: None,
+            time,
+        })
+    }
+
+    /// Returns the newest snapshot. With `since`, it goes back to that time, but not across a gap.
+    fn newest_snapshot(&self, since: Option<SystemTime>) -> SnapshotName {
+        let mut newest = self.snapshots[self.snapshots.len() - 1];
+        for earlier in self.snapshots.iter().rev() {
+            let is_too_new = since.is_some_and(|it| it < self.clock.at(newest.time));
+            if is_too_new && earlier.segment >= self.end.run {
+                newest = *earlier;
+            }
+        }
+        newest
+    }
+
+    /// Returns the wall-clock time at which the last segment ends.
+    pub fn ended(&self) -> SystemTime {
+        self.clock.at(self.end.until)
+    }
+
+    /// Returns whether this history continues `other`: it was restored from the last entry of
+    /// `other`, which has not run since.
+    fn supersedes(&self, other: &Self) -> bool {
+        let origin = self.end.history.origin.as_ref();
+        origin.is_some_and(|it| it.history == other.id && it.index >= other.end.last.0.index)
+            && self.was_restored_after(other)
+            && !self.snapshots.is_empty()
+    }
+
+    /// Returns whether an operator opened this history by a restore after `other` had ended.
+    pub fn was_restored_after(&self, other: &Self) -> bool {
+        let history = &self.end.history;
+        history.origin.is_some() && moment(history.opened) >= other.ended()
+    }
+
+    /// Returns whether a segment that covers a recent time is expected soon. Only that segment can
+    /// prove that the cluster was idle, rather than unable to archive its writes.
+    pub fn will_reach<M>(&self, wanted: &Moment<M>, wall: fn() -> SystemTime) -> bool {
+        let (Moment::At(time), now) = (*wanted, wall()) else {
+            return false;
+        };
+        let deadline = self.ended() + 2 * Duration::from_nanos(self.end.idle_interval);
+        self.ended() < time && time <= now && (now..now + WAIT_MAX).contains(&deadline)
+    }
+}

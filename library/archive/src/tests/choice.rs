@@ -1,0 +1,123 @@
+//! A replay never guesses which history is meant, and never overlooks one.
+
+use little_raft::recovery::Restoration;
+use object_store::ObjectStoreExt;
+use tempfile::TempDir;
+
+use super::*;
+use crate::HistoryId;
+
+fn ids(archive: &Archive) -> Vec<HistoryId> {
+    Vec::from_iter(archive.contents().unwrap().0.iter().map(|it| it.id))
+}
+
+/// Returns the histories that a replay asks the user to choose from.
+fn choices(archive: &Archive, moment: Moment<List>) -> Vec<HistoryId> {
+    match replay(archive, moment) {
+        Err(ArchiveError::Ambiguous(listed)) => listed.0.iter().map(|it| it.id).collect(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn restore(archive: &Archive, moment: Moment<List>) -> (Member, TempDir) {
+    let (temporary, member) = (TempDir::new().unwrap(), Restoration::new(1, [(1, "")], ""));
+    let dir = temporary.path().join("data");
+    let past = archive.replay(List::default(), moment).unwrap();
+    past.restore(&dir, member, &List::default()).unwrap();
+    let member = Member::start(alone().data_dir(dir), archive, QUICK);
+    (member.flushed(), temporary)
+}
+
+/// Stops a member, and waits until it can no longer write and its last segment is in the past.
+fn end(member: Member, archive: &Archive) {
+    member.stop();
+    let last = spans(archive).concat().pop().unwrap();
+    until("the end", || last.moments.end().elapsed().is_ok());
+}
+
+#[test]
+fn cluster_restarted_with_empty_disks_is_not_chosen_silently() {
+    let (_, archive) = archive();
+    let old = Member::alone(&archive);
+    let (before, data) = (old.archive("data"), old.list());
+    end(old, &archive);
+    let after = Member::alone(&archive).archive("almost empty");
+
+    let both = ids(&archive);
+    assert_eq!(choices(&archive, Moment::Newest), both);
+    assert_eq!(choices(&archive, Moment::At(after)), both);
+    assert_eq!(replay(&archive, Moment::At(before)).unwrap(), data);
+    let chosen = archive.in_history(both[0]);
+    assert_eq!(replay(&chosen, Moment::Newest).unwrap(), data);
+}
+
+#[test]
+fn restored_history_supersedes_origin_without_later_writes() {
+    let (_, archive) = archive();
+    let old = Member::alone(&archive);
+    old.archive("old");
+    end(old, &archive);
+    let (new, _dir) = restore(&archive, Moment::Newest);
+    new.archive("new");
+    assert_eq!(replay(&archive, Moment::Newest).unwrap(), new.list());
+}
+
+#[test]
+fn origin_with_later_writes_is_not_superseded() {
+    let (_, archive) = archive();
+    let old = Member::alone(&archive);
+    let early = old.archive("early");
+    old.archive("late");
+    end(old, &archive);
+    let (new, _dir) = restore(&archive, Moment::At(early));
+    let time = new.archive("new");
+    assert_eq!(choices(&archive, Moment::Newest), ids(&archive));
+    assert_eq!(replay(&archive, Moment::At(time)).unwrap(), new.list());
+}
+
+#[test]
+fn copy_does_not_supersede_origin_that_kept_running() {
+    let (_, archive) = archive();
+    let original = Member::alone(&archive);
+    original.archive("data");
+    let (copy, _dir) = restore(&archive, Moment::Newest);
+    original.flushed().stop();
+    let time = copy.archive("experiment");
+    assert_eq!(choices(&archive, Moment::Newest), ids(&archive));
+    assert_eq!(choices(&archive, Moment::At(time)), ids(&archive));
+}
+
+#[test]
+fn history_survives_loss_or_corruption_of_its_record() {
+    const RECORD: &str = "histories/000001";
+    let (store, archive) = archive();
+    let member = Member::alone(&archive);
+    member.archive("data");
+    let data = member.list();
+    member.stop();
+    let before = ids(&archive);
+
+    let corrupt = async move { store.put(&RECORD.into(), "garbage".into()).await };
+    archive.bucket.wait(corrupt).unwrap().unwrap();
+    assert_eq!(replay(&archive, Moment::Newest).unwrap(), data);
+    archive.bucket.delete([RECORD.into()]).unwrap();
+    assert_eq!(replay(&archive, Moment::Newest).unwrap(), data);
+    assert_eq!(ids(&archive), before);
+    assert_eq!(archive.open_history(0, 100).unwrap().revision, 101);
+}
+
+#[test]
+fn writer_replaces_lost_record_and_continues_its_history() {
+    const RECORD: &str = "histories/000001";
+    let (_, archive) = archive();
+    let member = Member::alone(&archive);
+    let (time, before) = (member.archive("early"), ids(&archive));
+    archive.bucket.delete([RECORD.into()]).unwrap();
+    until("the record", || {
+        member.archive("late");
+        archive.bucket.find(RECORD).unwrap().is_some()
+    });
+    assert_eq!(ids(&archive), before);
+    let past = replay(&archive, Moment::At(time)).unwrap();
+    assert_eq!(past, member.list().at(time));
+}

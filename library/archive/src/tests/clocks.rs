@@ -1,0 +1,56 @@
+//! Times are translated if the leader's wall clock differs from cluster time.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::*;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// Waits until the archive has recorded this many jumps of the wall clock.
+fn await_jumps(archive: &Archive, count: usize) {
+    until("the jump to be archived", || {
+        archive.contents().unwrap().0[0].clock_jumps.len() == count
+    });
+}
+
+#[test]
+fn time_is_translated_after_wall_clock_jumps_forward() {
+    static HAS_JUMPED: AtomicBool = AtomicBool::new(false);
+    let (_, mut archive) = archive();
+    archive.wall = || SystemTime::now() + HOUR * HAS_JUMPED.load(Ordering::SeqCst).into();
+    let member = Member::alone(&archive);
+    HAS_JUMPED.store(true, Ordering::SeqCst);
+    await_jumps(&archive, 1);
+    let offset = member.archiver.status().clock_offset;
+    assert!(offset.abs_diff(HOUR) < TIMEOUT, "{offset:?}");
+
+    let written = member.write("precious");
+    let (expected, margin) = (member.list(), Duration::from_millis(250));
+    until("the margin", || {
+        written.elapsed().is_ok_and(|it| it > 2 * margin)
+    });
+    member.archive("mistake");
+    let time = written + margin + HOUR;
+    assert_eq!(replay(&archive, Moment::At(time)).unwrap(), expected);
+    assert!(spans(&archive)[0][0].moments.contains(&time));
+}
+
+#[test]
+fn skipped_time_requires_a_cluster_time() {
+    static IS_AHEAD: AtomicBool = AtomicBool::new(false);
+    let (_, mut archive) = archive();
+    archive.wall = || SystemTime::now() + HOUR * IS_AHEAD.load(Ordering::SeqCst).into();
+    let member = Member::alone(&archive);
+    let (written, expected) = (member.archive("data"), member.list());
+    IS_AHEAD.store(true, Ordering::SeqCst);
+    await_jumps(&archive, 1);
+    member.archive("later");
+
+    let skipped = replay(&archive, Moment::At(written + HOUR / 2));
+    assert!(
+        matches!(skipped, Err(ArchiveError::AmbiguousTime { .. })),
+        "{skipped:?}"
+    );
+    let past = replay(&archive, Moment::ClusterTime(written));
+    assert_eq!(past.unwrap(), expected);
+}
