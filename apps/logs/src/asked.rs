@@ -160,10 +160,11 @@ fn time(text: &str) -> Result<Time, Refused> {
     Ok(time.min(TIME_MAX))
 }
 
-/// Parses a number of seconds.
+/// Parses a number of seconds, rounded to microseconds: a double cannot represent a timestamp more
+/// precisely.
 fn seconds(text: &str) -> Option<Time> {
     let seconds: f64 = text.parse().ok()?;
-    Some((seconds * SECOND as f64) as Time)
+    Some(((seconds * 1e6).round() as Time).saturating_mul(1_000))
 }
 
 #[cfg(test)]
@@ -192,6 +193,12 @@ mod tests {
             expected - 3_600 * SECOND
         );
         assert!(times("start=soon").is_err());
+    }
+
+    #[test]
+    fn fractional_seconds_are_exact() {
+        let range = times("start=1797825600.123&end=1797825600.654321").unwrap();
+        assert_eq!(range, 1_797_825_600_123_000_000..1_797_825_600_654_321_000);
     }
 
     #[test]

@@ -141,6 +141,10 @@ fn each_kind_of_body_becomes_a_text() {
         (json!({ "doubleValue": 2.0 }), "2"),
         (json!({ "doubleValue": 0.5 }), "0.5"),
         (json!({ "doubleValue": "NaN" }), "NaN"),
+        (
+            json!({ "doubleValue": 0.9856906946328695 }),
+            "0.9856906946328695",
+        ),
         (json!({ "bytesValue": "AQI=" }), "AQI="),
         (
             json!({ "arrayValue": { "values": list } }),

@@ -3,13 +3,15 @@
 use bytes::Bytes;
 use libsql_hrana::proto::{
     Batch, BatchResult, CursorEntry, CursorReqBody, CursorRespBody, PipelineReqBody,
-    PipelineRespBody, StepBeginEntry, StepEndEntry, StepErrorEntry, StreamRequest, StreamResult,
+    PipelineRespBody, StepBeginEntry, StepEndEntry, StepErrorEntry, StmtResult, StreamRequest,
+    StreamResponse, StreamResult,
 };
 use serde::Serialize;
 
 use crate::state::receipts::Receipt;
 use crate::statements::client::Caller;
 use crate::statements::hrana::{Statements, answer, batch};
+use crate::statements::value;
 use crate::statements::words::Verb;
 
 /// A call of a client.
@@ -120,16 +122,39 @@ fn verbs_of_batch(batch: &Batch) -> Vec<Verb> {
 impl Results {
     /// Returns the body of the answer. With a baton, the client can continue its stream.
     pub fn into_bytes(self, baton: Option<String>) -> Bytes {
-        let base_url = None;
-        match self {
+        let (base_url, infinities) = (None, self.infinities());
+        let body = match self {
             Self::Pipeline(results) => json(&PipelineRespBody {
                 baton,
                 base_url,
                 results,
             }),
             Self::Cursor(result) => lines(&CursorRespBody { baton, base_url }, result),
-        }
-        .into()
+        };
+        value::restore_infinities(body, &infinities).into()
+    }
+
+    /// Returns the infinite values of all rows, in the order of the response.
+    fn infinities(&self) -> Vec<f64> {
+        let statements: Vec<_> = match self {
+            Self::Pipeline(results) => results.iter().flat_map(statement_results).collect(),
+            Self::Cursor(result) => result.step_results.iter().flatten().collect(),
+        };
+        let rows = statements.into_iter().flat_map(|it| &it.rows);
+        let values = rows.flat_map(|row| &row.values);
+        values.filter_map(value::as_infinity).collect()
+    }
+}
+
+fn statement_results(result: &StreamResult) -> Vec<&StmtResult> {
+    match result {
+        StreamResult::Ok {
+            response: StreamResponse::Execute(it),
+        } => vec![&it.result],
+        StreamResult::Ok {
+            response: StreamResponse::Batch(it),
+        } => it.result.step_results.iter().flatten().collect(),
+        _ => Vec::new(),
     }
 }
 

@@ -70,6 +70,31 @@ pub fn from_sqlite(value: ValueRef<'_>) -> Value {
     }
 }
 
+/// Returns the value if it is an infinite float. SQLite has no NaN.
+pub fn as_infinity(value: &Value) -> Option<f64> {
+    match value {
+        Value::Float { value } if value.is_infinite() => Some(*value),
+        _ => None,
+    }
+}
+
+/// Replaces each `null` that `serde_json` wrote for one of `infinities` with `1e999` or `-1e999`,
+/// which JavaScript and Python parse as infinite.
+pub fn restore_infinities(json: Vec<u8>, infinities: &[f64]) -> Vec<u8> {
+    if infinities.is_empty() {
+        return json;
+    }
+    // The pattern cannot match inside a string, where quotes are escaped.
+    let json = String::from_utf8_lossy(&json);
+    let mut parts = json.split(r#"{"type":"float","value":null}"#);
+    let mut restored = parts.next().unwrap_or_default().to_owned();
+    for (infinity, part) in infinities.iter().zip(parts) {
+        let sign = if *infinity < 0.0 { "-" } else { "" };
+        restored += &format!(r#"{{"type":"float","value":{sign}1e999}}{part}"#);
+    }
+    restored.into_bytes()
+}
+
 /// Returns about how much memory a value takes, in bytes.
 pub fn bytes(value: &Value) -> usize {
     32 + match value {
