@@ -78,7 +78,8 @@ impl Failure {
     /// The transaction has ended without its client.
     pub fn turn_lost() -> Self {
         Self::busy(
-            "the transaction was taken back, as it waited for too long, its COMMIT has failed, or another replica leads now",
+            "the transaction was rolled back because it was idle for too long, its snapshot \
+             became too old, its COMMIT failed, or the leader changed",
         )
     }
 

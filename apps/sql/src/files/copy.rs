@@ -46,7 +46,7 @@ impl RunningCopy {
         Ok(copy)
     }
 
-    /// Returns a file that equals the database as it is now.
+    /// Returns a file that equals the database as it is now. No change may run concurrently.
     ///
     /// # Errors
     /// Those of the disk and of SQLite.
@@ -56,11 +56,9 @@ impl RunningCopy {
     }
 
     fn catch_up(&mut self) -> Result<(), PagesError> {
-        let (changed, view) = self.source.between_changes(|| {
-            let changed = mem::take(&mut *lock(&self.changed));
-            (changed, View::open(Arc::clone(&self.source)))
-        });
-        let view = view?;
+        // A change between these two steps is copied in the next round.
+        let changed = mem::take(&mut *lock(&self.changed));
+        let view = View::open(Arc::clone(&self.source))?;
         for number in changed.range(..=view.count) {
             self.file.write(&view.page(*number)?)?;
         }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use crate::files::copy::RunningCopy;
 use crate::files::databases::Common;
@@ -13,6 +13,8 @@ use crate::files::open::OpenFile;
 use crate::files::pages::{Page, PagesError, Stamp};
 use crate::files::stored::{FileName, StoredFile};
 use crate::files::turns::lock;
+use crate::files::view::View;
+use crate::files::wal;
 use crate::statements::Traffic;
 
 /// A repair is given up if more pages change during it: 256 MB. It then begins again.
@@ -20,6 +22,30 @@ const MISSED_MAX: usize = 1 << 16;
 
 /// The newest content of each page that has changed since a repair began.
 type Missed = BTreeMap<u32, Page>;
+
+/// The view that a fork has opened for a snapshot, if any.
+type PinnedView = Mutex<Option<Result<View, PagesError>>>;
+
+/// A database that a snapshot has yet to read.
+///
+/// The snapshot may contain a later state of the database than its catalog does, but not one after
+/// a fork, because replaying the fork needs the source as it was at that entry.
+pub struct Reservation {
+    database: Arc<Database>,
+    pinned: Arc<PinnedView>,
+}
+
+impl Reservation {
+    /// Returns the state at the first fork since the reservation, or else the current state.
+    ///
+    /// # Errors
+    /// If the database is corrupt or cannot be read.
+    pub fn into_view(self) -> Result<View, PagesError> {
+        // The lock keeps a concurrent fork from completing until the view is open.
+        let mut pinned = lock(&self.pinned);
+        pinned.take().unwrap_or_else(|| self.database.view())
+    }
+}
 
 /// One database. Its locks are taken in the order of the fields, and those of its files after `missed`.
 pub struct Database {
@@ -38,6 +64,7 @@ pub struct Database {
     /// The last change that the log has had.
     expected: Mutex<Stamp>,
     copy: Mutex<Option<RunningCopy>>,
+    reservations: Mutex<Vec<Weak<PinnedView>>>,
     was_used: AtomicBool,
     common: Arc<Common>,
 }
@@ -55,6 +82,7 @@ impl Database {
             stored: Mutex::new(common.stored_file(name)),
             expected: Mutex::new(Stamp::of_empty_database()),
             copy: Mutex::default(),
+            reservations: Mutex::default(),
             was_used: AtomicBool::default(),
             common,
         }
@@ -145,6 +173,14 @@ impl Database {
         open.is_none()
     }
 
+    /// Releases unused WAL space if the database is open.
+    pub fn shrink_wal(&self) {
+        let file = lock(&self.open).clone();
+        if let Some(file) = file {
+            wal::shrink(&file.stored.path);
+        }
+    }
+
     /// Replaces some pages. `pages` is called more than once, and must give the same each time. Damage is no error here.
     ///
     /// # Errors
@@ -231,10 +267,37 @@ impl Database {
         Ok(forked)
     }
 
+    /// Reserves the database for a snapshot, without opening it.
+    pub fn reserve(self: Arc<Self>) -> Reservation {
+        let pinned = Arc::default();
+        let mut reservations = lock(&self.reservations);
+        reservations.retain(|it| it.strong_count() > 0);
+        reservations.push(Arc::downgrade(&pinned));
+        drop(reservations);
+        Reservation {
+            database: self,
+            pinned,
+        }
+    }
+
+    fn pin_reservations(self: &Arc<Self>) {
+        let reservations = std::mem::take(&mut *lock(&self.reservations));
+        for pinned in reservations.iter().filter_map(Weak::upgrade) {
+            *lock(&pinned) = Some(self.view());
+        }
+    }
+
+    fn view(self: &Arc<Self>) -> Result<View, PagesError> {
+        self.open().and_then(View::open)
+    }
+
     /// Gives `target` the state that the log has for this database. If this file is damaged or ahead of the log, or the disk fails, the
     /// target is fetched from another replica like a damaged database.
     pub fn fork(self: &Arc<Self>, target: &Arc<Self>) {
         let stamp = self.expected();
+        if stamp.index > 0 {
+            self.pin_reservations();
+        }
         // The copy is durable before this file changes again. So it is there if the entry is applied again after a restart.
         if stamp.index > 0 && !target.stored().path.exists() {
             let copied = self.copy_at(stamp).and_then(|new| target.install(new));

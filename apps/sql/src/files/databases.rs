@@ -24,6 +24,8 @@ const FILES_EACH: u64 = 24;
 const CLOSING_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two looks for files to verify.
 const VERIFYING_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which large WALs are truncated.
+const SHRINKING_INTERVAL: Duration = Duration::from_secs(5);
 /// Each file is verified after a start, and then again after this time.
 const VERIFIED_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 /// After each file, the verifier pauses so many times as long as it has worked.
@@ -71,7 +73,7 @@ impl Databases {
         Ok(Self { all, common })
     }
 
-    /// Starts the threads that close and verify files. They end when the databases are dropped.
+    /// Starts the threads that close, shrink and verify files. They end when the databases are dropped.
     ///
     /// # Errors
     /// If a thread can't be started.
@@ -79,6 +81,7 @@ impl Databases {
         self.repeat("sql-close", CLOSING_INTERVAL, |databases| {
             databases.common.close_beyond(databases.common.open_max);
         })?;
+        self.repeat("sql-shrink", SHRINKING_INTERVAL, Self::shrink_wals)?;
         self.repeat("sql-verify", VERIFYING_INTERVAL, Self::verify_due)
     }
 
@@ -91,6 +94,14 @@ impl Databases {
         };
         thread::Builder::new().name(name.into()).spawn(repeat)?;
         Ok(())
+    }
+
+    /// Releases unused WAL space. Closed databases have no WAL.
+    pub fn shrink_wals(&self) {
+        let open = lock(&self.common.open).clone();
+        for database in open.iter().filter_map(Weak::upgrade) {
+            database.shrink_wal();
+        }
     }
 
     /// Finds damage in databases that nobody uses.

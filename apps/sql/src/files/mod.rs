@@ -12,6 +12,10 @@ pub mod header;
 pub mod new_file;
 pub mod open;
 pub mod pages;
+mod preimages;
 pub mod stored;
 pub mod turns;
 pub mod view;
+mod wal;
+#[cfg(test)]
+mod wal_tests;

@@ -15,10 +15,12 @@ use rusqlite::Connection;
 
 use crate::files::frames::Frames;
 use crate::files::header::{self, HEADER_BYTES};
-use crate::files::pages::{self, Page, PagesError, Stamp, checksum_with, count, write};
+use crate::files::pages::{self, Page, PagesError, Stamp, checksum_with, count, numbers, write};
+use crate::files::preimages::Preimages;
 use crate::files::stored::StoredFile;
 use crate::files::turns::{Turns, lock};
 use crate::files::view::View;
+use crate::files::wal;
 use crate::statements::pool::Pool;
 
 /// The numbers of the pages that have changed since somebody last looked.
@@ -42,6 +44,8 @@ pub struct OpenFile {
     /// The clients that want to write.
     pub turns: Arc<Turns>,
     own: Mutex<Own>,
+    /// The open views. A change holds this lock from saving their pages until it has committed.
+    pub(super) views: Mutex<Vec<Weak<Mutex<Preimages>>>>,
     /// Shows the changes of a transaction.
     pub frames: Frames,
     /// The database's own file, without its write-ahead log.
@@ -77,6 +81,7 @@ impl OpenFile {
                 stamp,
                 watchers: Vec::new(),
             }),
+            views: Mutex::default(),
             plain: Mutex::new(plain),
             schema_version: AtomicU64::default(),
             stored,
@@ -179,7 +184,8 @@ impl OpenFile {
     where
         I: Iterator<Item = Result<Page, PagesError>>,
     {
-        let (mut count, mut new) = (count(&own.connection)?, Vec::new());
+        let old_count = count(&own.connection)?;
+        let (mut count, mut new) = (old_count, Vec::new());
         let noted = pages().inspect(|page| {
             if let Ok(page) = page {
                 count = page.count().unwrap_or(count);
@@ -189,13 +195,21 @@ impl OpenFile {
         if checksum_with(&own.connection, noted)? != stamp.checksum {
             return Err(PagesError::damaged("a change doesn't fit the file"));
         }
+        let views = lock(&self.views);
+        for view in views.iter().filter_map(Weak::upgrade) {
+            let removed = numbers(count.saturating_add(1)..=old_count);
+            let overwritten = new.iter().map(|(number, _)| *number);
+            lock(&view).save(&own.connection, overwritten.chain(removed));
+        }
         let (before, after) = write(&own.connection, pages(), stamp)?;
         // The next writer must see a new version, and so must a reader that has looked between the two steps.
         let step = u64::from(before != after);
         self.schema_version.fetch_add(step, Ordering::SeqCst);
         own.connection.execute_batch("COMMIT")?;
         self.schema_version.fetch_add(step, Ordering::SeqCst);
+        drop(views);
         self.remember(own, stamp, count, &new);
+        wal::enforce_limit(&self.stored.path, count, |age| self.pool.abort_readers(age));
         if before.encoding != after.encoding {
             // The new connection reads before the old one closes, so the write-ahead log stays.
             own.connection = connect(&self.stored.path)?;
@@ -227,12 +241,6 @@ impl OpenFile {
         let changed = Arc::new(Mutex::new(BTreeSet::from_iter(self.frames.all()?)));
         own.watchers.push(Arc::downgrade(&changed));
         Ok(changed)
-    }
-
-    /// Does something between two changes.
-    pub fn between_changes<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _own = lock(&self.own);
-        work()
     }
 }
 

@@ -1,7 +1,7 @@
 //! A database as it is at one moment, while others go on writing.
 
 use std::io::{self, Write};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use rusqlite::Connection;
@@ -9,10 +9,13 @@ use rusqlite::Connection;
 use crate::files::header;
 use crate::files::open::OpenFile;
 use crate::files::pages::{self, LOCK_PAGE, PAGE_BYTES, Page, PagesError, Stamp, count, numbers};
+use crate::files::preimages::Preimages;
+use crate::files::turns::lock;
 
 /// The database as it was when this was opened.
 pub struct View {
     connection: Connection,
+    preimages: Arc<Mutex<Preimages>>,
     /// The last change.
     pub stamp: Stamp,
     /// The number of pages.
@@ -26,14 +29,19 @@ impl View {
     /// # Errors
     /// Those of SQLite.
     pub fn open(file: Arc<OpenFile>) -> Result<Self, PagesError> {
+        let mut views = lock(&file.views);
         let opened = pages::open(&file.stored.path).and_then(|connection| {
-            // The first read decides what this connection sees from now on.
-            connection.execute_batch("BEGIN")?;
             Ok((Stamp::read(&connection)?, count(&connection)?, connection))
         });
         let (stamp, count, connection) = file.stored.watch(opened.map_err(Into::into))?;
+        let directory = file.stored.path.with_file_name("");
+        let preimages = Arc::new(Mutex::new(Preimages::new(directory, count)));
+        views.retain(|view| view.strong_count() > 0);
+        views.push(Arc::downgrade(&preimages));
+        drop(views);
         Ok(Self {
             connection,
+            preimages,
             stamp,
             count,
             file,
@@ -59,7 +67,10 @@ impl View {
     /// # Errors
     /// If it is missing, and those of SQLite.
     pub fn page(&self, number: u32) -> Result<Page, PagesError> {
-        let page = Page::read(&self.connection, number).map_err(PagesError::from);
+        let current = Page::read(&self.connection, number).map_err(PagesError::from);
+        // A change saves a page before it commits, so this finds any page that was read too late.
+        let original = lock(&self.preimages).get(number)?;
+        let page = original.map_or(current, |page| Ok(Some(page)));
         let page = page.and_then(|it| it.ok_or_else(|| PagesError::damaged("a page is missing")));
         self.file.stored.watch(page)
     }

@@ -43,7 +43,7 @@ pub async fn catch_up(
 pub async fn save(
     Extension(database): Extension<Arc<Database>>,
 ) -> Result<impl IntoResponse, Failure> {
-    let thread = database.traffic.wait_for_thread().await;
+    let permit = database.traffic.wait_for_backup().await;
     let view = spawn_blocking(move || database.open().and_then(View::open)).await??;
     // With the length, nobody takes an answer that ends early for the whole file. That of a damaged one does.
     let length = u64::from(view.count) * PAGE_BYTES as u64;
@@ -52,7 +52,7 @@ pub async fn save(
         (CONTENT_LENGTH, length.to_string()),
     ];
     let body = written_by(move |out| {
-        let _thread = thread;
+        let _permit = permit;
         view.write_plain(out)
     });
     Ok((headers, body))

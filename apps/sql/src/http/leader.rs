@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use little_raft::ReplicaId;
@@ -46,8 +46,10 @@ struct Pending {
 /// Answers a call here if this replica leads, and has the leader answer it otherwise. The call gets its [`Origin`].
 pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -> Response {
     let is_statement = !request.uri().path().starts_with("/v1/");
-    if is_statement && request.headers().contains_key(READS) {
-        return next.run(request).await;
+    match is_stale_read(request.headers()) {
+        Ok(true) if is_statement => return next.run(request).await,
+        Ok(_) => {}
+        Err(failure) => return failure.into_response(),
     }
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, usize::MAX).await;
@@ -66,6 +68,16 @@ pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -
             let answer = call.answer_here(origin.unwrap_or_default()).await;
             answer.unwrap_or_else(|| misdirected.into_response())
         }
+    }
+}
+
+fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
+    match headers.get_all(READS).iter().find(|it| *it != "stale") {
+        None => Ok(headers.contains_key(READS)),
+        Some(value) => Err(Failure::invalid(format!(
+            "unknown value {value:?} for {READS}; use \"stale\", or omit the header for \
+             linearizable reads"
+        ))),
     }
 }
 

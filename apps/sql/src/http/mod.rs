@@ -8,6 +8,9 @@ mod bodies;
 mod calls;
 pub mod connections;
 mod file;
+mod health;
+#[cfg(test)]
+mod health_tests;
 mod leader;
 mod metrics;
 mod names;
@@ -27,7 +30,7 @@ mod upload_tests;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use axum::extract::{DefaultBodyLimit, State};
+use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::http::header::CONTENT_SECURITY_POLICY;
 use axum::http::{HeaderName, StatusCode};
@@ -49,7 +52,7 @@ use crate::statements::streams::Streams;
 
 /// The most sessions that may wait for their clients. Each has files open.
 const STREAMS_MAX: usize = 4_000;
-/// With this header, any replica answers reads from what it has.
+/// With `stale` in this header, any replica answers reads from what it has.
 const READS: HeaderName = HeaderName::from_static("x-little-raft-reads");
 
 /// The settings of the pages.
@@ -122,6 +125,7 @@ impl Site {
         let of_operator = at_leader(namespaces())
             .route("/v1/namespaces/{name}/restore", restore)
             .route("/metrics", get(metrics::metrics))
+            .route("/replica/{cluster}/ready", get(health::for_follower))
             .route("/replica/{cluster}/databases", get(repair::inventory))
             .route(
                 "/replica/{cluster}/databases/{id}/{index}",
@@ -135,7 +139,7 @@ impl Site {
             // With these, clients find out which versions of the protocol there are.
             .route("/v2", get(|| async {}))
             .route("/v3", get(|| async {}))
-            .route("/health", get(health))
+            .route("/health", get(health::health))
             .route("/", get(overview))
             .fallback(names::not_found)
             .method_not_allowed_fallback(names::wrong_method)
@@ -179,14 +183,6 @@ impl IntoResponse for Failure {
             response.extensions_mut().insert(leader::NothingDone);
         }
         response
-    }
-}
-
-async fn health(State(site): State<Arc<Site>>) -> Response {
-    let text = "no majority of the replicas answers";
-    match site.service.replica.status().leader {
-        Some(_) => "OK".into_response(),
-        None => (StatusCode::SERVICE_UNAVAILABLE, text).into_response(),
     }
 }
 

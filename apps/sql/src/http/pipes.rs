@@ -31,7 +31,7 @@ pub fn written_by(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 
 struct BodyWriter(mpsc::Sender<io::Result<Bytes>>);
 
 impl BodyWriter {
-    /// SQLite's log grows for as long as a view is open. So a client that doesn't read loses its view.
+    /// Times out if the client stops reading, because an open view occupies disk space.
     fn send(&self, part: io::Result<Bytes>) -> io::Result<()> {
         let sent = Handle::current().block_on(self.0.send_timeout(part, SILENCE));
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())

@@ -76,7 +76,8 @@ pub async fn send(
     Ok(written_by(move |out| view.write_to(out)))
 }
 
-fn check_group(site: &Site, cluster: u64) -> Result<(), StatusCode> {
+/// Rejects a request from a replica of another cluster.
+pub fn check_group(site: &Site, cluster: u64) -> Result<(), StatusCode> {
     let is_ours = cluster == site.service.replica.cluster_id();
     is_ours.then_some(()).ok_or(StatusCode::NOT_FOUND)
 }

@@ -142,3 +142,19 @@ fn a_stream_keeps_its_settings_between_calls() {
         assert_eq!((reset, streams.put(session)), (None, None), "{name}");
     }
 }
+
+#[test]
+fn unknown_read_consistency_is_rejected() {
+    let database = Database::new();
+    for (values, status) in [
+        (&["stale"][..], 200),
+        (&["strong"], 400),
+        (&[""], 400),
+        (&["stale", "strong"], 400),
+    ] {
+        let request = Request::post("/v2/pipeline");
+        let request = (values.iter()).fold(request, |it, value| it.header(super::READS, *value));
+        let request = request.body(pipeline(&["SELECT 1"]).into()).unwrap();
+        assert_eq!(database.answer(request).0, status, "{values:?}");
+    }
+}

@@ -1,8 +1,8 @@
 //! The databases at a moment of the archive.
 //!
-//! A replay has no other replica from which it could fetch a damaged database. It can meet one in two ways. The snapshot may have left it
-//! out, because its file was damaged on the leader. Or it was forked while the snapshot was written, and the snapshot has a later state of
-//! its source. So each database is checked before anybody gets it. The snapshot before usually helps.
+//! A replay has no other replica from which it could fetch a damaged database. A snapshot omits a
+//! database whose file was corrupt on the leader, so each database is checked before it is used, and
+//! the previous snapshot is tried if the check fails.
 
 mod export;
 #[cfg(test)]

@@ -11,8 +11,10 @@ use tempfile::TempDir;
 
 use super::PastDatabase;
 use crate::failure::Failure;
+use crate::files::new_file::NewFile;
 use crate::files::pages::PagesError;
 use crate::files::turns::lock;
+use crate::files::view::View;
 use crate::state::catalog::{DEFAULT, NewSettings};
 use crate::state::command::{Action, Command};
 use crate::state::machine::Machine;
@@ -107,14 +109,6 @@ impl Group {
         self.apply(action);
     }
 
-    /// The held snapshot gets a later state of the source than the fork has.
-    fn fork_and_write(&mut self) {
-        let settings = NewSettings::default();
-        self.apply(Action::Fork(DEFAULT.into(), "copy".into(), settings));
-        self.write("UPDATE t SET x = 'new'");
-        self.finish_snapshot();
-    }
-
     fn row(&self, name: &str) -> Result<String, Failure> {
         let past = PastDatabase::fetch(&self.archive, name, Moment::Newest, self.dir.path())?;
         let file = rusqlite::Connection::open(past.file.path())?;
@@ -130,12 +124,18 @@ impl Group {
 }
 
 #[test]
-fn a_fork_during_a_snapshot_is_replayed_from_the_snapshot_before() {
+fn fork_during_every_snapshot_is_restorable() {
     let mut group = Group::new();
-    group.finish_snapshot();
-    group.fork_and_write();
-    assert_eq!(group.row("copy").as_deref(), Ok("old"));
-    assert_eq!(group.row(DEFAULT).as_deref(), Ok("new"));
+    let mut expected = "old".to_owned();
+    for name in ["first", "second", "third"] {
+        let settings = NewSettings::default();
+        group.apply(Action::Fork(DEFAULT.into(), name.into(), settings));
+        group.write(&format!("UPDATE t SET x = '{name}'"));
+        group.finish_snapshot();
+        assert_eq!(group.row(name), Ok(expected));
+        expected = name.to_owned();
+    }
+    assert_eq!(group.row(DEFAULT), Ok(expected));
     assert_eq!(group.restore_all(&[]), Ok(()));
 }
 
@@ -153,17 +153,27 @@ fn a_database_that_a_snapshot_has_left_out_is_replayed_from_the_snapshot_before(
 #[test]
 fn a_damaged_database_is_refused_until_the_next_snapshot() {
     let mut group = Group::new();
-    group.fork_and_write();
+    group.apply(Action::Create("other".into(), NewSettings::default()));
+    let write = lock(&group.files).write_to("other", "CREATE TABLE t AS SELECT 'other' AS x");
+    group.apply(write);
+    let (database, mut copy) = (lock(&group.files).database(DEFAULT), Vec::new());
+    let view = database.open().and_then(View::open).unwrap();
+    view.write_to(&mut copy).unwrap();
+    let stored = database.stored();
+    drop(stored.watch::<()>(Err(PagesError::damaged("checksum mismatch"))));
+    group.finish_snapshot();
     let refusals = [
-        group.row("copy").expect_err("it is damaged").message,
+        group.row(DEFAULT).expect_err("it is damaged").message,
         group.restore_all(&[]).expect_err("it is damaged"),
     ];
     for text in refusals {
-        assert!(text.contains("`copy` is damaged"), "{text}");
+        assert!(text.contains("`default` is damaged"), "{text}");
         assert!(text.contains("after the next snapshot"), "{text}");
     }
-    assert_eq!(group.row(DEFAULT).as_deref(), Ok("new"));
+    assert_eq!(group.row("other").as_deref(), Ok("other"));
     assert_eq!(group.restore_all(&["--allow-damage"]), Ok(()));
+    let copy = NewFile::receive(group.dir.path(), &mut &copy[..]).unwrap();
+    database.install(copy).unwrap();
     group.finish_snapshot();
-    assert_eq!(group.row("copy").as_deref(), Ok("old"));
+    assert_eq!(group.row(DEFAULT).as_deref(), Ok("old"));
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::files::pages::{PAGE_BYTES, Stamp};
 
@@ -72,6 +73,12 @@ impl Catalog {
     /// Returns a database, unless it was deleted. Another one may have its name by now.
     pub fn get(&self, name: &str, id: u64) -> Option<Record> {
         self.databases.get(name).copied().filter(|it| it.id == id)
+    }
+
+    /// Returns a hash of the databases and their tokens, which decide whether a request is accepted.
+    pub fn access_digest(&self) -> u64 {
+        let hash = |it: &Record| xxh3_64_with_seed(&it.settings.token.unwrap_or_default(), it.id);
+        self.databases.values().map(hash).fold(0, u64::wrapping_add)
     }
 }
 

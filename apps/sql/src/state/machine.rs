@@ -218,7 +218,11 @@ impl Machine {
         let find = |(name, it): (&String, &Record)| self.shared.databases.get_or_add(it.id, name);
         let staged = self.staged.progress;
         Snapshot {
-            databases: catalog.databases.iter().map(find).collect(),
+            databases: catalog
+                .databases
+                .iter()
+                .map(|it| find(it).reserve())
+                .collect(),
             head: Head { catalog, staged },
             staged: self.staged.clone(),
             inventory,

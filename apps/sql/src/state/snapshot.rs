@@ -2,6 +2,7 @@
 //!
 //! Each database is read when its turn comes, so it may be ahead of the catalog. The recipient then leaves out the changes that the file has
 //! already, as after a restart. For the same reason, it can use each file as soon as that has arrived.
+//! A [`Reservation`] keeps the source of a later fork from getting ahead of that fork.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -12,12 +13,11 @@ use little_raft::Position;
 use little_raft::state_machine::Stager;
 use serde::{Deserialize, Serialize};
 
-use crate::files::database::Database;
+use crate::files::database::{Database, Reservation};
 use crate::files::databases::Databases;
 use crate::files::directory::flush_file_system;
 use crate::files::new_file::NewFile;
 use crate::files::pages::PagesError;
-use crate::files::view::View;
 use crate::state::catalog::{Catalog, Record, is_name};
 use crate::state::staged::{Progress, Staged};
 
@@ -69,7 +69,7 @@ pub struct Snapshot {
     /// The staged pages.
     pub staged: Staged,
     /// The databases, in the catalog's order. They keep their files, also if they are deleted meanwhile.
-    pub databases: Vec<Arc<Database>>,
+    pub databases: Vec<Reservation>,
     /// Asks the recipient what it has.
     pub inventory: Box<dyn Fn() -> Inventory + Send>,
 }
@@ -79,12 +79,16 @@ impl little_raft::Snapshot for Snapshot {
         let inventory = (self.inventory)();
         out.write_all(&self.head.to_bytes())?;
         self.staged.write_to(out)?;
-        for (record, database) in self.head.catalog.databases.values().zip(&self.databases) {
+        let records = self.head.catalog.databases.values();
+        if records.len() != self.databases.len() {
+            return Err(io::Error::other("the snapshot has already been written"));
+        }
+        for (record, database) in records.zip(self.databases.drain(..)) {
             if is_enough(inventory.get(&record.id).copied(), record) {
                 out.write_all(&[LEFT_OUT])?;
                 continue;
             }
-            match database.open().and_then(View::open) {
+            match database.into_view() {
                 Err(PagesError::Damaged(_)) => out.write_all(&[DAMAGED])?,
                 view => {
                     out.write_all(&[FOLLOWS])?;

@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization, TransactionOperation};
 use rusqlite::limits::Limit;
-use rusqlite::{Batch, CachedStatement, Connection, Statement};
+use rusqlite::{Batch, CachedStatement, Connection, MAIN_DB, Statement, TransactionState};
 
 use crate::failure::Failure;
 use crate::files::turns::lock;
+use crate::statements::change::roll_back;
+use crate::statements::counters::Counters;
 use crate::statements::sandbox::{self, is_refused_call, refusal};
 use crate::statements::words::{Verb, is_read_only_begin};
 
@@ -89,6 +91,18 @@ pub fn set_read_only(connection: &Connection, is_read_only: bool) -> rusqlite::R
     connection.pragma_update(None, "query_only", is_read_only)
 }
 
+/// Returns whether the connection's transaction has read or written.
+pub fn has_snapshot(connection: &Connection) -> bool {
+    connection.transaction_state(Some(MAIN_DB)) != Ok(TransactionState::None)
+}
+
+/// Rolls back the connection's transaction if it holds a snapshot.
+pub fn end_snapshot(connection: &Connection) {
+    if has_snapshot(connection) {
+        roll_back(connection);
+    }
+}
+
 /// A prepared statement.
 pub enum Held<'a> {
     /// It ends after its run.
@@ -127,6 +141,8 @@ pub struct Client {
     pub connection: Arc<Mutex<Connection>>,
     /// The limits of its statements, and the facts about them.
     pub watched: Arc<Watched>,
+    /// The values of `changes()` and `last_insert_rowid()`.
+    pub counters: Counters,
     opened_at: Instant,
 }
 
@@ -140,6 +156,9 @@ struct Watch {
     statement_max: Duration,
     until: Instant,
     caller: Option<Caller>,
+    snapshot_started: Instant,
+    /// The snapshot must be released, because it keeps an oversized WAL from being truncated.
+    is_aborted: bool,
     /// The facts about earlier statements. SQLite doesn't tell them again for one that is kept. They end with the schema's version.
     known: HashMap<String, Seen>,
     schema_version: u64,
@@ -170,6 +189,8 @@ impl Client {
             statement_max: Duration::ZERO,
             until: Instant::now(),
             caller: None,
+            snapshot_started: Instant::now(),
+            is_aborted: false,
             known: HashMap::new(),
             schema_version,
             is_unusual: false,
@@ -180,6 +201,7 @@ impl Client {
         }))?;
         connection.progress_handler(STEPS, Some(move || lock(&clock.0).must_end()))?;
         Ok(Self {
+            counters: Counters::install(&connection)?,
             connection: Arc::new(Mutex::new(connection)),
             watched,
             opened_at: Instant::now(),
@@ -205,6 +227,28 @@ impl Watched {
     pub fn work_for(&self, caller: Option<Caller>, statement_max: Duration) {
         let mut watch = lock(&self.0);
         (watch.caller, watch.statement_max) = (caller, statement_max);
+    }
+
+    /// Records that the next statement takes a new snapshot.
+    pub fn start_snapshot(&self) {
+        let mut watch = lock(&self.0);
+        (watch.snapshot_started, watch.is_aborted) = (Instant::now(), false);
+    }
+
+    /// Interrupts the client's statements if their snapshot is older than `age`. Returns whether
+    /// the snapshot is aborted.
+    pub fn abort_if_older(&self, age: Duration) -> bool {
+        let mut watch = lock(&self.0);
+        watch.is_aborted |= watch.snapshot_started.elapsed() > age;
+        watch.is_aborted
+    }
+
+    /// Rolls back the transaction if its snapshot was aborted while the connection was in use.
+    pub fn complete_abort(&self, connection: &Connection) {
+        let is_aborted = std::mem::take(&mut lock(&self.0).is_aborted);
+        if is_aborted {
+            end_snapshot(connection);
+        }
     }
 
     /// Returns whether nobody waits for the answer any more.
@@ -359,7 +403,7 @@ impl Watch {
     }
 
     fn must_end(&self) -> bool {
-        self.is_client && self.is_over()
+        self.is_client && (self.is_aborted || self.is_over())
     }
 
     fn learn(&mut self, sql: &str, seen: &Seen) {

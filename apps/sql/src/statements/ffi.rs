@@ -1,6 +1,9 @@
-//! Two functions of SQLite that `rusqlite` lacks.
+//! Functions of SQLite that `rusqlite` lacks.
 #![allow(unsafe_code)]
 
+use std::sync::atomic::{AtomicPtr, Ordering};
+
+use rusqlite::functions::FunctionFlags;
 use rusqlite::{Connection, ffi};
 
 /// Returns whether a `COMMIT` would fail now, because a row is missing that another one refers to.
@@ -14,8 +17,51 @@ pub fn has_broken_foreign_keys(connection: &Connection) -> bool {
     code != ffi::SQLITE_OK || broken != 0
 }
 
-/// Lets `last_insert_rowid()` be 0, as on a new connection.
-pub fn forget_last_insert(connection: &Connection) {
+/// Sets the value of `last_insert_rowid()`.
+pub fn set_last_insert_rowid(connection: &Connection, rowid: i64) {
     // SAFETY: the handle is open while the connection is borrowed, and no other thread has it.
-    unsafe { ffi::sqlite3_set_last_insert_rowid(connection.handle(), 0) }
+    unsafe { ffi::sqlite3_set_last_insert_rowid(connection.handle(), rowid) }
+}
+
+/// SQLite's counts of the rows that a connection has changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct ChangeCounts {
+    /// The rows that the last statement changed.
+    pub last: i64,
+    total: i64,
+}
+
+impl ChangeCounts {
+    /// Returns the current counts.
+    pub fn of(connection: &Connection) -> Self {
+        Self {
+            last: connection.changes() as i64,
+            total: connection.total_changes() as i64,
+        }
+    }
+}
+
+/// Makes the SQL function `changes()` return the result of `changes`.
+///
+/// # Errors
+/// If SQLite cannot register the function.
+pub fn replace_changes_function(
+    connection: &Connection,
+    changes: impl Fn(ChangeCounts) -> i64 + Send + 'static,
+) -> rusqlite::Result<()> {
+    // SAFETY: only the function below uses the handle.
+    let handle = AtomicPtr::new(unsafe { connection.handle() });
+    let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
+    connection.create_scalar_function("changes", 0, flags, move |_| {
+        let handle = handle.load(Ordering::Relaxed);
+        // SAFETY: SQLite calls this function only from a statement of the same connection, so the
+        // handle is open and no other thread uses it.
+        let counts = unsafe {
+            ChangeCounts {
+                last: ffi::sqlite3_changes64(handle),
+                total: ffi::sqlite3_total_changes64(handle),
+            }
+        };
+        Ok(changes(counts))
+    })
 }

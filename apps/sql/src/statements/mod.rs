@@ -6,6 +6,9 @@
 pub mod call;
 pub mod change;
 pub mod client;
+mod counters;
+#[cfg(test)]
+mod counters_tests;
 mod ffi;
 pub mod hrana;
 pub mod pool;
@@ -19,6 +22,8 @@ mod shared;
 pub mod statistics;
 pub mod streams;
 pub mod value;
+#[cfg(test)]
+mod value_tests;
 mod words;
 pub mod writer;
 #[cfg(test)]
@@ -31,8 +36,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The number of quick reads of one database that run at a time. As many connections wait for them.
 pub const READERS: usize = 2;
 
-/// The most threads for the new sessions and backups of one database. The other threads are left to other databases.
+/// The most threads for the new sessions of one database. The other threads are left to other databases.
 const THREADS: usize = 256;
+
+/// The limit on concurrent backups of one database. Each can need the database's size on disk.
+const BACKUPS: usize = 4;
 
 /// The queues and statistics that the clients of one database share.
 pub struct Traffic {
@@ -41,6 +49,7 @@ pub struct Traffic {
     /// A permit for each reader.
     pub readers: Semaphore,
     threads: Arc<Semaphore>,
+    backups: Arc<Semaphore>,
     /// The permit for the one upload that may run.
     pub upload: Arc<Semaphore>,
     /// The statements that have run here.
@@ -53,6 +62,7 @@ impl Default for Traffic {
             writes: writer::Queue::default(),
             readers: Semaphore::new(READERS),
             threads: Arc::new(Semaphore::new(THREADS)),
+            backups: Arc::new(Semaphore::new(BACKUPS)),
             upload: Arc::new(Semaphore::new(1)),
             statistics: Arc::default(),
         }
@@ -64,5 +74,11 @@ impl Traffic {
     pub async fn wait_for_thread(&self) -> OwnedSemaphorePermit {
         let permit = Arc::clone(&self.threads).acquire_owned().await;
         permit.expect("nobody closes it")
+    }
+
+    /// Waits until another backup of this database may start. The backup keeps the permit.
+    pub async fn wait_for_backup(&self) -> OwnedSemaphorePermit {
+        let permit = Arc::clone(&self.backups).acquire_owned().await;
+        permit.expect("the semaphore is never closed")
     }
 }

@@ -1,12 +1,14 @@
 //! Connections that wait for their next client, with their prepared statements.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
+
+use rusqlite::Connection;
 
 use crate::files::open::OpenFile;
 use crate::files::turns::lock;
 use crate::statements::READERS;
-use crate::statements::client::{Client, set_read_only};
+use crate::statements::client::{Client, Watched, end_snapshot, set_read_only};
 
 /// No connection is used again after this time. A new one learns what `ANALYZE` has found.
 const AGE_MAX: Duration = Duration::from_secs(60);
@@ -17,7 +19,11 @@ pub struct Pool {
     /// These have never written, so `changes()` and the like tell of no other client.
     readers: Mutex<Vec<Client>>,
     writer: Mutex<Vec<Client>>,
+    /// Every connection that can hold a read snapshot, whether it is idle or in use.
+    all_readers: Mutex<Vec<WeakClient>>,
 }
+
+type WeakClient = (Weak<Mutex<Connection>>, Weak<Watched>);
 
 /// The kinds of connections.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +48,27 @@ impl Pool {
         }
         let client = Client::open(&file.stored.path, version)?;
         set_read_only(&lock(&client.connection), role == Role::Reader)?;
+        if role == Role::Reader {
+            let mut all = lock(&self.all_readers);
+            all.retain(|(connection, _)| connection.strong_count() > 0);
+            let watched = Arc::downgrade(&client.watched);
+            all.push((Arc::downgrade(&client.connection), watched));
+        }
         Ok(client)
+    }
+
+    /// Aborts the statements and transactions whose snapshot is older than `age`. It does not wait
+    /// for a connection that is in use, because its session may be waiting for the caller.
+    pub fn abort_readers(&self, age: Duration) {
+        let all = lock(&self.all_readers).clone();
+        for (connection, watched) in all {
+            if watched.upgrade().is_some_and(|it| it.abort_if_older(age))
+                && let Some(connection) = connection.upgrade()
+                && let Ok(connection) = connection.try_lock()
+            {
+                end_snapshot(&connection);
+            }
+        }
     }
 
     /// Keeps a connection, if it has no transaction and there is room.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rusqlite::{Batch, Connection, MAIN_DB, Statement, TransactionState};
+use rusqlite::{Batch, Connection, Statement};
 
 use crate::failure::Failure;
 use crate::files::database::Database;
@@ -11,7 +11,7 @@ use crate::files::turns::{Turn, lock};
 use crate::service::Service;
 use crate::statements::call::Origin;
 use crate::statements::change::{self, roll_back, take};
-use crate::statements::client::{Caller, Client, Kind, Prepared, set_read_only};
+use crate::statements::client::{Caller, Client, Kind, Prepared, has_snapshot, set_read_only};
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::pool::Role;
 
@@ -141,6 +141,7 @@ impl Session {
         if self.has_caller_left() {
             return Err(Failure::new("SQLITE_INTERRUPT", "the client has left"));
         }
+        self.client.watched.complete_abort(connection);
         if self.is_lost(connection) {
             // The statement may name a table that was taken back with the transaction.
             return prepare().map_err(|_| Failure::turn_lost());
@@ -158,7 +159,7 @@ impl Session {
 
     /// Lets the connection see all that was committed before, unless its transaction has read already.
     fn catch_up(&self, connection: &Connection) -> Result<(), Failure> {
-        if connection.transaction_state(Some(MAIN_DB))? != TransactionState::None {
+        if has_snapshot(connection) {
             return Ok(());
         }
         if self.freshness == Freshness::Unknown {
@@ -172,6 +173,7 @@ impl Session {
         if self.has_written && !self.writes() {
             set_read_only(connection, true)?;
         }
+        self.client.watched.start_snapshot();
         let version = self.file.schema_version();
         Ok(self.client.watched.move_to(connection, version)?)
     }
@@ -203,8 +205,14 @@ impl Session {
         let (connection, kind) = (prepared.connection, prepared.seen.kind);
         let (writes, is_read_only) = (prepared.seen.writes, prepared.seen.is_read_only);
         let is_lost = self.is_lost(connection);
-        let watched = Arc::clone(&self.client.watched);
-        let mut run = || watched.for_client(|| run(&mut prepared));
+        let client = self.client.clone();
+        let mut run = || {
+            let result = client.watched.for_client(|| run(&mut prepared));
+            if prepared.seen.changes {
+                client.counters.reset();
+            }
+            result
+        };
         match kind {
             Kind::RollBack if is_lost => {
                 self.transaction = None;
@@ -319,6 +327,9 @@ impl Session {
         }
         let turn = self.service.wait_for_turn(&self.file)?;
         let settings = self.service.record(&self.database)?.settings;
+        if !has_snapshot(connection) {
+            self.client.watched.start_snapshot();
+        }
         self.has_written = true;
         set_read_only(connection, false)?;
         let pages = change::begin(connection, settings.count_max())?;
@@ -328,7 +339,8 @@ impl Session {
 
     /// Ends the transaction here, and makes its changes on all replicas.
     fn commit(&self, connection: &Connection, writes: Writes) -> Result<(), Failure> {
-        let written = take(connection, &self.file.frames, writes.pages);
+        let take = || take(connection, &self.file.frames, writes.pages);
+        let written = self.client.counters.preserve(connection, take);
         if !writes.turn.end_writing() {
             return Err(Failure::turn_lost());
         }

@@ -13,7 +13,7 @@ use crate::files::database::Database;
 use crate::statements::call::Call;
 use crate::statements::change;
 use crate::statements::client::{Kind, Prepared, Watched};
-use crate::statements::ffi::{forget_last_insert, has_broken_foreign_keys};
+use crate::statements::ffi::{has_broken_foreign_keys, set_last_insert_rowid};
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::words::Verb;
 
@@ -85,7 +85,7 @@ impl SharedTransaction<'_> {
             exit: None,
         };
         guest.own("SAVEPOINT call");
-        forget_last_insert(self.connection);
+        set_last_insert_rowid(self.connection, 0);
         let results = call.requests.carry_out(&mut guest);
         guest.finish()?;
         Ok(Answer {

@@ -1,0 +1,38 @@
+//! Readiness probes. A replica is ready if it can serve a read now; knowing a leader is not enough.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use thiserror::Error;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+/// Long enough for a leader failover, which requests survive and a probe should survive too.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const BACKOFF: Duration = Duration::from_millis(50);
+
+/// The reason why a replica cannot serve requests.
+#[derive(Debug, Error)]
+#[error("not ready: {0}")]
+pub struct NotReady(String);
+
+/// Retries `probe` until it succeeds, for at most two seconds.
+///
+/// # Errors
+/// If no attempt succeeds in time.
+pub async fn probe_readiness<T, E: Display, F: Future<Output = Result<T, E>>>(
+    probe: impl Fn() -> F,
+) -> Result<T, NotReady> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let reason = match timeout_at(deadline, probe()).await {
+            Ok(Ok(value)) => return Ok(value),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "a read timed out; the replica is lagging or has no quorum".to_owned(),
+        };
+        let retry_at = Instant::now() + BACKOFF;
+        if retry_at >= deadline {
+            return Err(NotReady(reason));
+        }
+        sleep_until(retry_at).await;
+    }
+}

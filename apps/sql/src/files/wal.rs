@@ -1,0 +1,65 @@
+//! Limits the size of a database's SQLite write-ahead log (WAL).
+//!
+//! SQLite cannot reuse the WAL while a reader needs an old snapshot, so overlapping readers make it
+//! grow without limit. A replica cannot reject a committed change, so it aborts the readers.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use apps_group::Seldom;
+
+use crate::files::directory::beside;
+use crate::files::pages::{self, PAGE_BYTES, PagesError};
+
+/// The WAL may grow to this size or to the size of its database, whichever is larger.
+const LIMIT_BYTES: u64 = 32 << 20;
+/// [`shrink`] keeps a WAL of this size. SQLite's automatic checkpoints need about half of it.
+const RETAINED_BYTES: u64 = 8 << 20;
+/// Readers whose snapshot is younger than this are given time to finish.
+const READER_GRACE: Duration = Duration::from_millis(50);
+/// The longest wait for readers in one change. SQLite cannot interrupt a running SQL function.
+const TIMEOUT: Duration = Duration::from_millis(250);
+
+static FAILURES: Seldom = Seldom::every(Duration::from_secs(60));
+
+/// Truncates the WAL if it exceeds its limit. `abort_readers` must abort the readers whose snapshot
+/// is older than its argument. If truncation fails, the next change retries it.
+pub fn enforce_limit(database: &Path, page_count: u32, abort_readers: impl Fn(Duration)) {
+    let limit = LIMIT_BYTES.max(u64::from(page_count) * PAGE_BYTES as u64);
+    let start = Instant::now();
+    // New readers cannot prolong this loop: without further changes, they block no checkpoint, and
+    // after a complete checkpoint they no longer use the WAL.
+    truncate_above(database, limit, || {
+        abort_readers(READER_GRACE);
+        thread::sleep(Duration::from_millis(1));
+        start.elapsed() < TIMEOUT
+    });
+}
+
+/// Releases the space of a WAL that has grown, unless it is in use.
+pub fn shrink(database: &Path) {
+    truncate_above(database, RETAINED_BYTES, || false);
+}
+
+/// Errors are only logged, because a failed checkpoint leaves all changes in the WAL.
+fn truncate_above(database: &Path, limit: u64, should_retry: impl Fn() -> bool) {
+    let truncate = || -> Result<(), PagesError> {
+        if fs::metadata(beside(database, "-wal"))?.len() <= limit {
+            return Ok(());
+        }
+        let connection = pages::open(database)?;
+        connection.busy_timeout(Duration::ZERO)?;
+        let checkpoint = "PRAGMA wal_checkpoint(TRUNCATE)";
+        loop {
+            let is_blocked: bool = connection.query_row(checkpoint, [], |row| row.get(0))?;
+            if !is_blocked || !should_retry() {
+                return Ok(());
+            }
+        }
+    };
+    if let Err(error) = truncate() {
+        let path = database.display();
+        FAILURES.say(format_args!("cannot truncate the WAL of {path}: {error}"));
+    }
+}

@@ -1,0 +1,132 @@
+//! No reader can make a database's WAL grow without limit.
+
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use crate::files::directory::beside;
+use crate::files::new_file::NewFile;
+use crate::files::view::View;
+use crate::state::catalog::DEFAULT;
+use crate::state::tests::{Replica, small};
+use crate::statements::hrana::Statements;
+use crate::statements::session_tests::{Database, ask, code};
+
+const REWRITE: &str = "REPLACE INTO t (rowid, x) VALUES (1, randomblob(3000000))";
+
+fn wal_bytes(database: &Database) -> u64 {
+    let path = beside(&database.file().stored.path, "-wal");
+    fs::metadata(path).unwrap().len()
+}
+
+/// Rewrites one row until the WAL shrinks.
+fn write_until_truncated(database: &Database) {
+    let (mut writer, mut largest) = (database.session(), 0);
+    while wal_bytes(database) >= largest {
+        largest = wal_bytes(database);
+        assert!(largest < 64 << 20, "the WAL has grown to {largest} bytes");
+        assert_eq!(code(&mut writer, REWRITE), None);
+    }
+}
+
+#[test]
+fn readers_that_pin_an_oversized_wal_are_aborted() {
+    let database = Database::new();
+    let config = r#"{"statement_timeout_ms": 600000}"#;
+    let (status, _) = database.send("POST", "/v1/namespaces/default/config", config);
+    assert_eq!(status, 200);
+    let (mut idle, mut unused) = (database.session(), database.session());
+    assert_eq!(code(&mut unused, "BEGIN"), None);
+    assert_eq!(code(&mut idle, "BEGIN"), None);
+    assert_eq!(ask(&mut idle, "SELECT count(*) FROM t"), Ok(vec![0]));
+
+    let (mut running, (started, has_started)) = (database.session(), mpsc::channel());
+    let running = thread::spawn(move || {
+        let endless = "WITH RECURSIVE n(i) AS (SELECT count(*) FROM t UNION ALL SELECT i FROM n) \
+                       SELECT i FROM n";
+        running.execute(endless, &mut |prepared| {
+            let mut rows = prepared.statement.raw_query();
+            rows.next()?;
+            started.send(()).unwrap();
+            while rows.next()?.is_some() {
+                thread::yield_now();
+            }
+            Ok(())
+        })
+    });
+    has_started.recv().unwrap();
+
+    write_until_truncated(&database);
+    assert_eq!(running.join().unwrap().unwrap_err().code, "SQLITE_BUSY");
+    // The transaction must not continue with a newer snapshot.
+    for sql in ["SELECT count(*) FROM t", "COMMIT"] {
+        assert_eq!(code(&mut idle, sql), Some("SQLITE_BUSY"));
+    }
+    for session in [&mut idle, &mut unused] {
+        assert_eq!(ask(session, "SELECT count(*) FROM t"), Ok(vec![1]));
+    }
+}
+
+#[test]
+fn view_keeps_its_state_without_pinning_the_wal() {
+    let mut replica = Replica::new();
+    replica.write_and_apply("CREATE TABLE t (x)");
+    replica.write_and_apply(REWRITE);
+    let file = replica.file(DEFAULT);
+    let (view, stamp) = (View::open(Arc::clone(&file)).unwrap(), file.stamp());
+    for _ in 0..6 {
+        replica.write_and_apply(REWRITE);
+    }
+    let wal = fs::metadata(beside(&file.stored.path, "-wal")).unwrap();
+    assert!(wal.len() < 12 << 20, "the WAL has {} bytes", wal.len());
+
+    // Receiving verifies the pages against the stamp's checksum.
+    let mut bytes = Vec::new();
+    view.write_to(&mut bytes).unwrap();
+    let copy = NewFile::receive(replica.dir.path(), &mut &bytes[..]).unwrap();
+    assert_eq!(copy.stamp, stamp);
+}
+
+#[test]
+fn view_survives_replacement_by_a_smaller_database() {
+    let database = Database::new();
+    let (_, small_file) = database.send("GET", "/file", "");
+    let insert = "INSERT INTO t VALUES (randomblob(100000))";
+    assert_eq!(code(&mut database.session(), insert), None);
+    let (_, expected) = database.send("GET", "/file", "");
+    let view = View::open(database.file()).unwrap();
+    assert_eq!(database.send("PUT", "/file", small_file).0, 204);
+    let mut actual = Vec::new();
+    view.write_plain(&mut actual).unwrap();
+    assert!(actual == expected);
+}
+
+impl Replica {
+    fn write_and_apply(&mut self, sql: &str) {
+        let action = small(self.write(sql));
+        assert!(self.apply(&action));
+    }
+}
+
+#[test]
+fn wal_shrinks_once_its_readers_are_gone() {
+    let database = Database::new();
+    let mut reader = database.session();
+    for sql in ["BEGIN", "SELECT count(*) FROM t"] {
+        assert_eq!(code(&mut reader, sql), None);
+    }
+    for _ in 0..3 {
+        assert_eq!(code(&mut database.session(), REWRITE), None);
+    }
+    // Readers are not disturbed below the limit.
+    database.service.state.databases.shrink_wals();
+    assert_eq!(ask(&mut reader, "SELECT count(*) FROM t"), Ok(vec![0]));
+    assert!(wal_bytes(&database) > 8 << 20);
+    drop(reader);
+    // The background thread may be checkpointing concurrently.
+    let start = Instant::now();
+    while wal_bytes(&database) > 0 {
+        assert!(start.elapsed() < Duration::from_secs(60));
+        database.service.state.databases.shrink_wals();
+    }
+}

@@ -1,0 +1,59 @@
+//! Hides the replica's own statements from `changes()` and `last_insert_rowid()`.
+//!
+//! Collecting the pages of a transaction makes full-text tables flush their pending terms, which
+//! overwrites both counters. SQLite has no setter for `changes()`, so that function is replaced.
+
+use std::sync::{Arc, Mutex};
+
+use rusqlite::Connection;
+
+use crate::files::turns::lock;
+use crate::statements::ffi::{ChangeCounts, replace_changes_function, set_last_insert_rowid};
+
+/// The counters of one connection, as its client sees them.
+#[derive(Clone, Default)]
+pub struct Counters(Arc<Mutex<Option<Saved>>>);
+
+#[derive(Clone, Copy)]
+struct Saved {
+    changes: i64,
+    /// SQLite's counts after the replica's statements. Once they differ, as they do inside a
+    /// trigger, SQLite's value is correct again.
+    overwritten_by: ChangeCounts,
+}
+
+impl Counters {
+    /// Replaces `changes()` on a connection.
+    ///
+    /// # Errors
+    /// If SQLite cannot register the function.
+    pub fn install(connection: &Connection) -> rusqlite::Result<Self> {
+        let counters = Self::default();
+        let shared = counters.clone();
+        replace_changes_function(connection, move |counts| shared.changes(counts))?;
+        Ok(counters)
+    }
+
+    /// Runs the replica's own statements, and restores the counters afterwards.
+    pub fn preserve<T>(&self, connection: &Connection, work: impl FnOnce() -> T) -> T {
+        let changes = self.changes(ChangeCounts::of(connection));
+        let rowid = connection.last_insert_rowid();
+        let result = work();
+        set_last_insert_rowid(connection, rowid);
+        *lock(&self.0) = Some(Saved {
+            changes,
+            overwritten_by: ChangeCounts::of(connection),
+        });
+        result
+    }
+
+    /// Discards the saved count after a client's `INSERT`, `UPDATE` or `DELETE`.
+    pub fn reset(&self) {
+        *lock(&self.0) = None;
+    }
+
+    fn changes(&self, counts: ChangeCounts) -> i64 {
+        let saved = lock(&self.0).filter(|it| it.overwritten_by == counts);
+        saved.map_or(counts.last, |it| it.changes)
+    }
+}

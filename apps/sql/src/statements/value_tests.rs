@@ -1,0 +1,129 @@
+//! Every value that a client binds is stored and returned unchanged.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD_NO_PAD;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use rusqlite::types::Value;
+use serde_json::json;
+
+use crate::files::turns::lock;
+use crate::statements::session_tests::{Database, pipeline};
+
+const ENDPOINTS: [&str; 3] = ["/v2/pipeline", "/v3/pipeline", "/v3/cursor"];
+
+fn edge_cases() -> Vec<Value> {
+    let integers = [0, -1, (1 << 53) + 1, i64::MIN, i64::MAX];
+    let reals = [0.0, -0.0, 1.0, 1e23, 5e-324, f64::MIN, f64::MAX];
+    let texts = ["", "\0a\0", "007", "\"\\/\n", "\u{feff}\u{10ffff}"];
+    let mut values = vec![Value::Null, Value::Blob(Vec::new())];
+    values.extend(integers.map(Value::Integer));
+    values.extend(reals.map(Value::Real));
+    values.extend(texts.map(|text| Value::Text(text.to_owned())));
+    values
+}
+
+fn random_value(rng: &mut StdRng) -> Value {
+    let length = 0..rng.random_range(0..40);
+    match rng.random_range(0..5) {
+        0 => Value::Integer(rng.random()),
+        1 => Value::Real(rng.random_range(-90.0..90.0)),
+        2 => match f64::from_bits(rng.random()) {
+            real if real.is_finite() => Value::Real(real),
+            _ => Value::Null,
+        },
+        3 => Value::Text(length.map(|_| rng.random::<char>()).collect()),
+        _ => Value::Blob(length.map(|_| rng.random()).collect()),
+    }
+}
+
+/// Equal encodings imply equal bits, because a float is printed with all digits that identify it.
+fn encode(value: &Value) -> String {
+    match value {
+        Value::Null => r#"{"type":"null"}"#.to_owned(),
+        Value::Integer(it) => format!(r#"{{"type":"integer","value":"{it}"}}"#),
+        Value::Real(it) => format!(r#"{{"type":"float","value":{}}}"#, json!(it)),
+        Value::Text(it) => format!(r#"{{"type":"text","value":{}}}"#, json!(it)),
+        Value::Blob(it) => {
+            let base64 = BASE64_STANDARD_NO_PAD.encode(it);
+            format!(r#"{{"type":"blob","base64":"{base64}"}}"#)
+        }
+    }
+}
+
+/// Returns the response as text, so that the test does not depend on a JSON parser.
+fn execute(database: &Database, endpoint: &str, statement: &str) -> String {
+    let body = match endpoint.ends_with("cursor") {
+        true => format!(r#"{{"batch":{{"steps":[{{"stmt":{statement}}}]}}}}"#),
+        false => format!(r#"{{"requests":[{{"type":"execute","stmt":{statement}}}]}}"#),
+    };
+    let (status, response) = database.send("POST", endpoint, body);
+    let response = String::from_utf8(response.into()).unwrap();
+    assert!(status == 200 && !response.contains("error"), "{response}");
+    response
+}
+
+fn insert_statement(values: &[Value], is_named: bool) -> String {
+    let (mut rows, mut args) = (Vec::new(), Vec::new());
+    for (index, value) in values.iter().map(encode).enumerate() {
+        rows.push(format!("(:p{index})"));
+        args.push(match is_named {
+            true => format!(r#"{{"name":"p{index}","value":{value}}}"#),
+            false => value,
+        });
+    }
+    let field = if is_named { "named_args" } else { "args" };
+    let (rows, args) = (rows.join(","), args.join(","));
+    format!(r#"{{"sql":"INSERT INTO t VALUES {rows}","{field}":[{args}]}}"#)
+}
+
+fn stored_values(database: &Database) -> Vec<Value> {
+    let client = database.client();
+    let connection = lock(&client.connection);
+    let mut select = connection.prepare("SELECT x FROM t").unwrap();
+    let rows = select.query_map([], |row| row.get(0)).unwrap();
+    rows.map(Result::unwrap).collect()
+}
+
+#[test]
+fn values_round_trip_through_every_endpoint() {
+    let (database, mut rng) = (Database::new(), StdRng::seed_from_u64(1));
+    for (endpoint, is_named) in ENDPOINTS.iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut sent = edge_cases();
+        sent.extend((0..500).map(|_| random_value(&mut rng)));
+        execute(&database, endpoint, r#"{"sql":"DELETE FROM t"}"#);
+        execute(&database, endpoint, &insert_statement(&sent, is_named));
+
+        let stored = stored_values(&database);
+        assert_eq!(stored.len(), sent.len());
+        let response = execute(&database, endpoint, r#"{"sql":"SELECT x FROM t"}"#);
+        let mut rest = response.as_str();
+        for (sent, stored) in sent.iter().map(encode).zip(&stored) {
+            assert_eq!(encode(stored), sent, "{endpoint}");
+            rest = rest.split_once(&format!("[{sent}]")).expect(&sent).1;
+        }
+    }
+}
+
+#[test]
+fn infinite_reals_are_returned_as_numbers() {
+    let database = Database::new();
+    let decoy = r#"{"type":"float","value":null}"#;
+    let sql = format!("SELECT '{decoy}', -1e999, NULL, 1e999");
+    let expected = [
+        &encode(&Value::Text(decoy.to_owned())),
+        r#"{"type":"float","value":-1e999}"#,
+        r#"{"type":"null"}"#,
+        r#"{"type":"float","value":1e999}"#,
+    ];
+    for endpoint in ENDPOINTS {
+        let response = execute(&database, endpoint, &json!({ "sql": sql }).to_string());
+        assert!(response.contains(&expected.join(",")), "{response}");
+    }
+    let batch = json!({ "steps": [{ "stmt": { "sql": sql } }] });
+    let body = json!({ "requests": [{ "type": "batch", "batch": batch }] });
+    for body in [body.to_string(), pipeline(&["SELECT 1.5", &sql])] {
+        let (_, response) = database.send("POST", "/v2/pipeline", body);
+        assert!(String::from_utf8_lossy(&response).contains(&expected.join(",")));
+    }
+}
