@@ -80,9 +80,13 @@ impl Chunk {
         let places = self.places(wanted);
         match &self.content {
             Content::Memory(rows) => {
-                let rows = places.into_iter().flat_map(|(place, _)| &rows[place]);
-                let rows = rows.filter(|(_, line)| times.contains(&line.record.time));
-                Ok(rows.map(|(_, line)| line.clone()).collect())
+                let lines = places.into_iter().flat_map(|(place, labels)| {
+                    rows[place].iter().map(move |(_, line)| Line {
+                        labels: Arc::clone(&labels),
+                        ..line.clone()
+                    })
+                });
+                Ok(lines.filter(|it| times.contains(&it.record.time)).collect())
             }
             Content::File(file) => {
                 parquet::read(file.open()?, times, &places).map_err(io::Error::other)

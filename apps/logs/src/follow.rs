@@ -14,6 +14,7 @@ use tokio_tungstenite::tungstenite::Error as Refused;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::line::{Labels, Time};
+use crate::tenant;
 
 /// Time between two attempts to connect.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -38,6 +39,7 @@ pub async fn follow(
     query: &str,
     limit: usize,
     login: Option<HeaderValue>,
+    tenant: Option<HeaderValue>,
 ) -> Result<(), Box<dyn Error>> {
     let (mut start, mut limit) = (0, limit);
     let mut was_connected = false;
@@ -52,6 +54,8 @@ pub async fn follow(
         let mut request = url.into_client_request()?;
         let login = login.clone().map(|login| (AUTHORIZATION, login));
         request.headers_mut().extend(login);
+        let tenant = tenant.clone().map(|id| (tenant::HEADER, id));
+        request.headers_mut().extend(tenant);
         let mut socket = match connect_async(request).await {
             Ok((socket, _)) => socket,
             Err(Refused::Http(answer)) if !was_connected => {

@@ -18,6 +18,7 @@ use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::{HasLeft, Keep, Logs, SelectError};
 use crate::memory::BUDGET_BYTES;
 use crate::port::Server;
+use crate::tenant::Tenants;
 use crate::users::Users;
 
 /// Only a paused clock waits for so long.
@@ -230,7 +231,7 @@ async fn a_reader_learns_that_its_client_has_left() {
         Ok(())
     };
     tokio::select! {
-        read = client.service.read(look) => panic!("it ends too early: {read:?}"),
+        read = client.service.read(Tenants::default(), look) => panic!("it ends too early: {read:?}"),
         has_left = begun => assert_eq!(has_left, Ok(false)),
     }
     leave.send(()).unwrap();

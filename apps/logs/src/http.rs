@@ -1,6 +1,6 @@
 //! The HTTP API as clients use it, with one replica in memory.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use apps_group::Archiving;
 use axum::Router;
@@ -335,4 +335,20 @@ async fn a_query_is_in_the_address_or_in_a_form() {
         let answer = client.post("query_range", headers, body).await;
         assert_eq!(answer.0, 400, "{}", answer.1);
     }
+}
+
+#[tokio::test]
+async fn replica_with_a_stalled_state_machine_is_not_ready() {
+    let client = Client::new();
+    let pushed = client.push(&line("mail", client.service.time(), "x")).await;
+    assert_eq!(pushed.0, 204);
+    let ((_resume, resumed), (stalled, is_stalled)) = (mpsc::channel::<()>(), mpsc::channel());
+    let _read = client.service.replica.read_stale(move |_| {
+        stalled.send(()).unwrap();
+        resumed.recv().unwrap_err();
+    });
+    is_stalled.recv().unwrap();
+    tokio::time::pause();
+    let request = Request::get("/ready").body(Body::empty());
+    assert_eq!(client.ask(request.unwrap()).await.0, 503);
 }

@@ -34,6 +34,9 @@ mod stored;
 mod streams;
 mod syslog;
 mod tail;
+mod tenant;
+#[cfg(test)]
+mod tenant_tests;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -48,6 +51,7 @@ use apps_group::{
     WebOptions,
 };
 use axum::Router;
+use axum::http::HeaderValue;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post};
 use clap::Parser;
@@ -104,6 +108,9 @@ enum Options {
         /// How many old lines to print first
         #[arg(long, default_value_t = 10)]
         limit: usize,
+        /// The tenant whose lines to print, sent as X-Scope-OrgID
+        #[arg(long)]
+        tenant: Option<HeaderValue>,
         /// Log in as the first user of this file, which has NAME:PASSWORD on each line
         #[arg(long)]
         user_file: Option<PathBuf>,
@@ -149,11 +156,12 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
             query,
             addresses,
             limit,
+            tenant,
             user_file,
         } => {
             let users = user_file.map(|path| Users::read(&path)).transpose()?;
             let login = users.map(|users| users.login()).transpose()?;
-            follow::follow(&addresses, &query, limit, login).await?;
+            follow::follow(&addresses, &query, limit, login, tenant).await?;
         }
     }
     Ok(())

@@ -19,6 +19,7 @@ use crate::answer::Refused;
 use crate::body::{self, BODY_BYTES_MAX, header_value};
 use crate::service::Service;
 use crate::store::store;
+use crate::tenant::Tenant;
 
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/x-protobuf";
@@ -26,6 +27,7 @@ const PROTOBUF: &str = "application/x-protobuf";
 /// Adds the lines of a request. If some can't be taken, the answer says so, and the exporter logs it.
 pub async fn export(
     State(service): State<Arc<Service>>,
+    tenant: Tenant,
     mut headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refused> {
@@ -33,7 +35,7 @@ pub async fn export(
     let body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut permit).await?;
     let (format, now) = (Format::of(&headers)?, service.time());
     let parse = move |body: &[u8]| lines::streams(format.decode(body)?, now);
-    let refusal = store(&service, body, permit, parse).await?;
+    let refusal = store(&service, tenant, body, permit, parse).await?;
     let partial_success = refusal.map(|refusal| PartialSuccess {
         rejected_log_records: refusal.count() as i64,
         error_message: refusal.to_string(),

@@ -15,10 +15,12 @@ use crate::line::{Labels, Record, Streams, Time};
 use crate::logql::Query;
 use crate::service::Service;
 use crate::store::store;
+use crate::tenant::Tenant;
 
 /// Adds the lines of a request.
 pub async fn push(
     State(service): State<Arc<Service>>,
+    tenant: Tenant,
     mut headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Refused> {
@@ -29,7 +31,7 @@ pub async fn push(
         body = decompress(&body, &mut permit)?;
     }
     let parse = if is_json { from_json } else { from_protobuf };
-    match store(&service, body, permit, parse).await? {
+    match store(&service, tenant, body, permit, parse).await? {
         // The client gives up the whole request, and its good lines are stored.
         Some(refusal) => Err(Refused::bad(refusal)),
         None => Ok(StatusCode::NO_CONTENT),

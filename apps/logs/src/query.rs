@@ -20,6 +20,7 @@ use crate::logql::{Metric, Question};
 use crate::logs::{HasLeft, Logs, Part, SelectError};
 use crate::service::Service;
 use crate::streams::{Encoding, Stream, streams};
+use crate::tenant::Tenants;
 
 type Answer = Result<Response, Refused>;
 
@@ -48,6 +49,7 @@ struct Streams<'a> {
 pub async fn query_range(
     State(service): State<Arc<Service>>,
     headers: HeaderMap,
+    tenants: Tenants,
     asked: Asked,
 ) -> Answer {
     let (now, encoding) = (service.time(), Encoding::of(&headers));
@@ -73,11 +75,11 @@ pub async fn query_range(
             Ok(success(json!({ "resultType": "matrix", "result": result })))
         }
     };
-    service.read(look).await
+    service.read(tenants, look).await
 }
 
 /// Returns numbers for one moment.
-pub async fn query(State(service): State<Arc<Service>>, asked: Asked) -> Answer {
+pub async fn query(State(service): State<Arc<Service>>, tenants: Tenants, asked: Asked) -> Answer {
     let time = asked.time(service.time())?;
     // Grafana asks this to test a connection.
     if asked.text()?.replace(' ', "") == "vector(1)+vector(1)" {
@@ -91,7 +93,7 @@ pub async fn query(State(service): State<Arc<Service>>, asked: Asked) -> Answer 
         let series = series_of(logs, &metric, Moments::one(time), has_left)?;
         Ok(vector(&series))
     };
-    service.read(look).await
+    service.read(tenants, look).await
 }
 
 fn vector(series: &[(Labels, Series)]) -> Response {
@@ -156,6 +158,7 @@ fn written((time, number): &(Time, f64)) -> (f64, String) {
 
 async fn from_labels(
     service: &Service,
+    tenants: Tenants,
     asked: Asked,
     list: impl Fn(Vec<&Labels>) -> Value + Send + 'static,
 ) -> Answer {
@@ -164,41 +167,43 @@ async fn from_labels(
         let labels = logs.labels().filter(|it| !has_left() && is_asked(it));
         Ok(success(list(labels.collect())))
     };
-    service.read(look).await
+    service.read(tenants, look).await
 }
 
 /// Returns the names of all labels.
-pub async fn labels(State(service): State<Arc<Service>>, asked: Asked) -> Answer {
+pub async fn labels(State(service): State<Arc<Service>>, tenants: Tenants, asked: Asked) -> Answer {
     let names = |all: Vec<&Labels>| {
         let names = all.iter().flat_map(|labels| labels.iter());
         json!(names.map(|(name, _)| name).collect::<BTreeSet<_>>())
     };
-    from_labels(&service, asked, names).await
+    from_labels(&service, tenants, asked, names).await
 }
 
 /// Returns the values of a label.
 pub async fn values(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
+    tenants: Tenants,
     asked: Asked,
 ) -> Answer {
     let values = move |all: Vec<&Labels>| {
         let values = all.iter().filter_map(|labels| labels.get(&name));
         json!(values.collect::<BTreeSet<_>>())
     };
-    from_labels(&service, asked, values).await
+    from_labels(&service, tenants, asked, values).await
 }
 
 /// Returns the labels of each stream.
-pub async fn series(State(service): State<Arc<Service>>, asked: Asked) -> Answer {
-    from_labels(&service, asked, |all| json!(all)).await
+pub async fn series(State(service): State<Arc<Service>>, tenants: Tenants, asked: Asked) -> Answer {
+    from_labels(&service, tenants, asked, |all| json!(all)).await
 }
 
 /// Returns how much there is.
-pub async fn size(State(service): State<Arc<Service>>) -> Result<Json<Value>, Refused> {
-    let logs = service.logs().await.map_err(Refused::unavailable)?;
-    let (entries, bytes) = logs.size();
-    Ok(Json(
-        json!({ "streams": logs.labels().count(), "chunks": 0, "entries": entries, "bytes": bytes }),
-    ))
+pub async fn size(State(service): State<Arc<Service>>, tenants: Tenants) -> Answer {
+    let look = |logs: &Logs, _: HasLeft<'_>| {
+        let ((entries, bytes), streams) = (logs.visible_size(), logs.labels().count());
+        let size = json!({ "streams": streams, "chunks": 0, "entries": entries, "bytes": bytes });
+        Ok(Json(size).into_response())
+    };
+    service.read(tenants, look).await
 }

@@ -20,6 +20,7 @@ use crate::logs::{HasLeft, Keep, Logs};
 use crate::machine::{Machine, Push};
 use crate::memory::MemoryBudget;
 use crate::refusal::Refusal;
+use crate::tenant::Tenants;
 
 /// The folder with the state, within the data directory.
 pub const LINES: &str = "lines";
@@ -146,23 +147,27 @@ impl Service {
     ///
     /// # Errors
     /// If the group doesn't answer.
-    pub async fn logs(&self) -> Result<Logs, ReadError> {
+    async fn logs(&self) -> Result<Logs, ReadError> {
         self.replica.read(|machine| machine.logs.clone()).await
     }
 
-    /// Looks at all lines on a thread of its own, because there may be millions in files. `look` should end when its caller has left.
+    /// Looks at the lines of `tenants` on a thread of its own, because there may be millions in files. `look` should end when its caller has left.
     ///
     /// # Errors
     /// If the group doesn't answer, and those of `look`.
     pub async fn read<T: Send + 'static>(
         &self,
+        tenants: Tenants,
         look: impl FnOnce(&Logs, HasLeft<'_>) -> Result<T, Refused> + Send + 'static,
     ) -> Result<T, Refused> {
         let turn = Arc::clone(&self.readers).acquire_owned().await;
         let turn = turn.map_err(Refused::unavailable)?;
         // A reader that waits has no lines yet. They would keep old files and old memory.
         let logs = self.logs().await.map_err(Refused::unavailable)?;
-        on_thread(turn, move |has_left| look(&logs, has_left)).await
+        on_thread(turn, move |has_left| {
+            look(&logs.scoped(|it| tenants.visible_labels(it)), has_left)
+        })
+        .await
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apps_group::METRICS_TYPE;
+use apps_group::{METRICS_TYPE, probe_readiness};
 use axum::Json;
 use axum::extract::State;
 use axum::http::header;
@@ -12,10 +12,15 @@ use serde_json::{Value, json};
 use crate::answer::Refused;
 use crate::service::Service;
 
-/// Returns whether somebody leads, and who.
+/// Returns 200 and the leader's id if this replica can serve a query now, and 503 otherwise.
 pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, Refused> {
-    let leader = service.status().leader;
-    let leader = leader.ok_or_else(|| Refused::unavailable("nobody leads"))?;
+    let probe = || async {
+        let barrier = service.replica.read_barrier().await;
+        barrier.map_err(|error| error.to_string())?;
+        let leader = service.status().leader;
+        leader.ok_or_else(|| "no leader is known".to_owned())
+    };
+    let leader = probe_readiness(probe).await.map_err(Refused::unavailable)?;
     Ok(format!("ready: replica {leader} leads\n"))
 }
 

@@ -9,6 +9,7 @@ use crate::line::{Batch, Streams};
 use crate::memory::MemoryPermit;
 use crate::refusal::Refusal;
 use crate::service::{Service, name};
+use crate::tenant::Tenant;
 
 /// Adds the lines that `parse` finds in a body, and returns those that can't be taken. The same request counts once, however often it is
 /// sent within an hour.
@@ -17,12 +18,13 @@ use crate::service::{Service, name};
 /// If the lines are too many, the group doesn't answer, and those of `parse`.
 pub async fn store(
     service: &Arc<Service>,
+    tenant: Tenant,
     body: Vec<u8>,
     mut permit: MemoryPermit,
     parse: impl FnOnce(&[u8]) -> Result<Streams, Refused> + Send + 'static,
 ) -> Result<Option<Refusal>, Refused> {
     let (bytes, own) = (body.len(), Arc::clone(service));
-    let prepared = service.decode(bytes, move || prepare(&own, parse(&body)?));
+    let prepared = service.decode(bytes, move || prepare(&own, &tenant, parse(&body)?));
     let (command, refusal) = prepared.await?;
     if let Some(command) = command {
         permit.grow(command.len()).map_err(Refused::unavailable)?;
@@ -38,8 +40,11 @@ pub async fn store(
 /// Returns the command for the good lines, and the refusal of the others.
 fn prepare(
     service: &Service,
-    streams: Streams,
+    tenant: &Tenant,
+    mut streams: Streams,
 ) -> Result<(Option<Vec<u8>>, Option<Refusal>), Refused> {
+    // This precedes validation, because the tenant counts towards the size limit of the labels.
+    tenant.assign(&mut streams);
     let mut batch = Batch {
         name: None,
         drops_repeated: true,

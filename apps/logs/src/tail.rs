@@ -16,6 +16,7 @@ use crate::line::{Line, TIME_MAX};
 use crate::logs::{HasLeft, Logs};
 use crate::service::Service;
 use crate::streams::{Encoding, streams};
+use crate::tenant::{Tenant, Tenants};
 
 /// The largest message of a client, in bytes. A client has nothing to say.
 const MESSAGE_BYTES_MAX: usize = 1 << 10;
@@ -23,6 +24,7 @@ const MESSAGE_BYTES_MAX: usize = 1 << 10;
 /// Sends the last lines, and then each new one.
 pub async fn tail(
     State(service): State<Arc<Service>>,
+    tenant: Tenant,
     headers: HeaderMap,
     socket: WebSocketUpgrade,
     asked: Asked,
@@ -36,7 +38,8 @@ pub async fn tail(
         let lines = logs.select(times, true, limit, selects, has, has_left)?;
         Ok((query, lines, logs.last_line()))
     };
-    let (query, mut lines, mut seen) = service.read(select).await?;
+    let tenants = Tenants::from(tenant);
+    let (query, mut lines, mut seen) = service.read(tenants.clone(), select).await?;
     lines.reverse();
     let socket = socket.max_frame_size(MESSAGE_BYTES_MAX);
     let socket = socket.max_message_size(MESSAGE_BYTES_MAX);
@@ -58,8 +61,13 @@ pub async fn tail(
             };
             lines = added
                 .iter()
+                .filter_map(|line| {
+                    Some(Line {
+                        labels: tenants.visible_labels(&line.labels)?,
+                        ..line.clone()
+                    })
+                })
                 .filter(|line| line.number > seen && query.selects(&line.labels) && query.has(line))
-                .cloned()
                 .collect();
             seen = added.last().map_or(seen, |line| seen.max(line.number));
         }

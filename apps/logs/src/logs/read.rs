@@ -10,7 +10,7 @@ use std::thread;
 use imbl::OrdMap;
 use thiserror::Error;
 
-use super::Logs;
+use super::{Logs, Stream};
 use crate::chunk::Chunk;
 use crate::line::{Labels, Line, Record, Time};
 use crate::parquet::Times;
@@ -58,6 +58,32 @@ fn read_all(parts: &[Part<'_>], wants: &(impl Fn(&Line) -> bool + Sync)) -> io::
 }
 
 impl Logs {
+    /// Returns a copy for reading that has only the streams for which `visible_labels` returns
+    /// labels, under those labels.
+    pub fn scoped(mut self, visible_labels: impl Fn(&Arc<Labels>) -> Option<Arc<Labels>>) -> Self {
+        let streams = self.streams.iter().filter_map(|(number, stream)| {
+            let labels = visible_labels(&stream.labels)?;
+            Some((*number, Stream { labels, ..*stream }))
+        });
+        self.streams = streams.collect();
+        self
+    }
+
+    /// Returns the number of lines and bytes in the [visible](Self::scoped) streams. The bytes of a
+    /// chunk are attributed in proportion to its lines.
+    pub fn visible_size(&self) -> (u64, u64) {
+        let is_visible = |stream: &u32| self.streams.contains_key(stream);
+        let new = self.new.values().filter(|(stream, _)| is_visible(stream));
+        let new = new.map(|(_, record)| (1, record.bytes() as u64));
+        let chunks = self.chunks().map(|chunk| {
+            let streams = chunk.streams.iter().filter(|(it, _)| is_visible(it));
+            let lines: u64 = streams.map(|(_, lines)| u64::from(*lines)).sum();
+            (lines, chunk.bytes * lines / chunk.lines)
+        });
+        let sizes = new.chain(chunks);
+        sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1))
+    }
+
     /// Returns the lines of a time in all streams that are wanted. Those that can be the last ones come first if the reader goes
     /// backward, and else the others.
     pub fn parts(

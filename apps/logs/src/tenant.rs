@@ -1,0 +1,143 @@
+//! Tenants, which a request selects with Loki's `X-Scope-OrgID` header.
+//!
+//! The tenant is stored as a reserved label of each stream, so streams, duplicate detection and
+//! files are separated without further code. Streams of the default tenant have no such label.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::HeaderName;
+use axum::http::request::Parts;
+use thiserror::Error;
+
+use crate::answer::Refused;
+use crate::line::{Labels, Streams};
+
+/// The header with the tenant IDs, separated by `|`.
+pub const HEADER: HeaderName = HeaderName::from_static("x-scope-orgid");
+const LABEL: &str = "__tenant_id__";
+/// The tenant of syslog and of requests without the header, as in single-tenant Loki.
+const DEFAULT: &str = "fake";
+const ID_BYTES_MAX: usize = 150;
+
+#[derive(Debug, Error)]
+enum TenantError {
+    #[error(
+        "invalid tenant ID {0:?}; use 1 to {ID_BYTES_MAX} letters, digits and characters of \
+         !-_.*'(), except . and .."
+    )]
+    InvalidId(String),
+    #[error("the X-Scope-OrgID header is repeated; separate tenants with |")]
+    RepeatedHeader,
+    #[error("this endpoint accepts only one tenant, but X-Scope-OrgID has {0}")]
+    MultipleTenants(usize),
+}
+
+/// The tenants whose lines a query may read.
+#[derive(Clone, Debug)]
+pub struct Tenants(BTreeSet<String>);
+
+/// The tenant of a push or tail request.
+#[derive(Clone, Debug)]
+pub struct Tenant(String);
+
+impl Tenants {
+    fn parse(header: &str) -> Result<Self, TenantError> {
+        let parse_id = |id: &str| match is_valid_id(id) {
+            true => Ok(id.to_owned()),
+            false => Err(TenantError::InvalidId(id.to_owned())),
+        };
+        let ids: Result<_, _> = header.split('|').map(parse_id).collect();
+        ids.map(Self)
+    }
+
+    /// Returns the labels that these tenants see for a stored stream, or `None` if the stream
+    /// belongs to another tenant. Only multi-tenant queries see the tenant label.
+    pub fn visible_labels(&self, stored: &Arc<Labels>) -> Option<Arc<Labels>> {
+        let owner = stored.get(LABEL);
+        if !self.0.contains(owner.unwrap_or(DEFAULT)) {
+            return None;
+        }
+        Some(match (owner, self.0.len()) {
+            (Some(_), 1) => Arc::new(stored.filter(|name| name != LABEL)),
+            (None, 2..) => Arc::new(label(DEFAULT).with(Labels::clone(stored))),
+            _ => Arc::clone(stored),
+        })
+    }
+}
+
+impl Default for Tenants {
+    fn default() -> Self {
+        Tenant(DEFAULT.to_owned()).into()
+    }
+}
+
+impl From<Tenant> for Tenants {
+    fn from(Tenant(id): Tenant) -> Self {
+        Self([id].into())
+    }
+}
+
+impl Tenant {
+    /// Marks incoming streams as belonging to this tenant.
+    pub fn assign(&self, streams: &mut Streams) {
+        for (labels, records) in streams {
+            rename_reserved(labels);
+            for record in records {
+                rename_reserved(&mut record.metadata);
+            }
+            // A stream without labels stays empty, so that validation rejects it.
+            if self.0 != DEFAULT && !labels.is_empty() {
+                *labels = std::mem::take(labels).with(label(&self.0));
+            }
+        }
+    }
+}
+
+fn is_valid_id(id: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!-_.*'()".contains(&byte);
+    id.len() <= ID_BYTES_MAX && id.bytes().all(is_allowed) && !["", ".", ".."].contains(&id)
+}
+
+fn label(tenant: &str) -> Labels {
+    Labels::from_iter([(LABEL.to_owned(), tenant.to_owned())])
+}
+
+/// Prefixes a client's own `__tenant_id__` with `original_`, so that it cannot select a tenant.
+fn rename_reserved(labels: &mut Labels) {
+    let Some(value) = labels.get(LABEL) else {
+        return;
+    };
+    let mut name = LABEL.to_owned();
+    while labels.get(&name).is_some() {
+        name.insert_str(0, "original_");
+    }
+    let renamed = Labels::from_iter([(name, value.to_owned())]);
+    *labels = labels.filter(|name| name != LABEL).with(renamed);
+}
+
+impl<S: Sync> FromRequestParts<S> for Tenants {
+    type Rejection = Refused;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refused> {
+        let tenants = match Vec::from_iter(parts.headers.get_all(HEADER))[..] {
+            [] => Ok(Self::default()),
+            [header] => Self::parse(&String::from_utf8_lossy(header.as_bytes())),
+            _ => Err(TenantError::RepeatedHeader),
+        };
+        tenants.map_err(Refused::bad)
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Tenant {
+    type Rejection = Refused;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refused> {
+        let Tenants(ids) = Tenants::from_request_parts(parts, state).await?;
+        match <[String; 1]>::try_from(Vec::from_iter(ids)) {
+            Ok([id]) => Ok(Self(id)),
+            Err(ids) => Err(Refused::bad(TenantError::MultipleTenants(ids.len()))),
+        }
+    }
+}
