@@ -151,7 +151,8 @@ impl Service {
         self.replica.read(|machine| machine.logs.clone()).await
     }
 
-    /// Looks at the lines of `tenants` on a thread of its own, because there may be millions in files. `look` should end when its caller has left.
+    /// Looks at the lines of `tenants` on a thread of its own, because there may be millions in
+    /// files. `look` should end when its caller has left.
     ///
     /// # Errors
     /// If the group doesn't answer, and those of `look`.

@@ -73,7 +73,8 @@ impl Databases {
         Ok(Self { all, common })
     }
 
-    /// Starts the threads that close, shrink and verify files. They end when the databases are dropped.
+    /// Starts the threads that close, shrink and verify files. They end when the databases are
+    /// dropped.
     ///
     /// # Errors
     /// If a thread can't be started.

@@ -1,8 +1,8 @@
 //! The databases at a moment of the archive.
 //!
 //! A replay has no other replica from which it could fetch a damaged database. A snapshot omits a
-//! database whose file was corrupt on the leader, so each database is checked before it is used, and
-//! the previous snapshot is tried if the check fails.
+//! database whose file was corrupt on the leader, so each database is checked before it is used,
+//! and the previous snapshot is tried if the check fails.
 
 mod export;
 #[cfg(test)]

@@ -75,7 +75,7 @@ impl Catalog {
         self.databases.get(name).copied().filter(|it| it.id == id)
     }
 
-    /// Returns a hash of the databases and their tokens, which decide whether a request is accepted.
+    /// Returns a hash of the databases and their tokens, which decide who has access.
     pub fn access_digest(&self) -> u64 {
         let hash = |it: &Record| xxh3_64_with_seed(&it.settings.token.unwrap_or_default(), it.id);
         self.databases.values().map(hash).fold(0, u64::wrapping_add)

@@ -36,7 +36,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The number of quick reads of one database that run at a time. As many connections wait for them.
 pub const READERS: usize = 2;
 
-/// The most threads for the new sessions of one database. The other threads are left to other databases.
+/// The most threads for the new sessions of one database. The rest are for other databases.
 const THREADS: usize = 256;
 
 /// The limit on concurrent backups of one database. Each can need the database's size on disk.
