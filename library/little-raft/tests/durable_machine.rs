@@ -4,17 +4,22 @@
 
 mod common;
 
+use std::io::{self, Read};
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 
 use common::durable::{Counter, Disk};
 use common::{Bound, Dir, outcome, stop, timing, until};
 use little_raft::builtin::MemoryCluster;
 use little_raft::builtin::{MemoryStorage, WalStorage};
+use little_raft::engine::{self, ApplyWork, FullSnapshot, Opening, Sessions};
 use little_raft::error::{StartError, StorageError};
+use little_raft::state_machine::Stager;
 use little_raft::status::State;
-use little_raft::storage::Bootstrap;
-use little_raft::{Replica, ReplicaId, Storage};
+use little_raft::storage::{Base, Bootstrap};
+use little_raft::{Codec, Position, Replica, ReplicaId, Storage};
+use little_raft_core::{Config, Member, Membership, Now};
 
 #[test]
 fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
@@ -179,4 +184,58 @@ fn state_ahead_of_its_own_log_is_corruption() {
     );
     // A repair replaces the log with an empty one, and keeps the state.
     stop([start(&dir.0.join("new")).expect("starts")]);
+}
+
+struct UnusedStager;
+
+impl Stager for UnusedStager {
+    fn stage(&self, _: Position, _: &mut dyn Read) -> io::Result<Vec<u8>> {
+        unreachable!("the test stores the snapshot itself")
+    }
+}
+
+/// The state machine and the log install a snapshot concurrently, and either may finish first.
+#[test]
+fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption() {
+    let (storage, disk) = (MemoryStorage::new(), Disk::default());
+    let member = Member {
+        directory_id: Some(1),
+        ..Member::voter(1, "")
+    };
+    let bootstrap = Bootstrap {
+        cluster: 1,
+        replica: member.id,
+        directory_id: 1,
+        initial_members: vec![member.clone()],
+    };
+    let start = || {
+        let mut machine = Counter::open(&disk);
+        machine.stager = Some(Arc::new(UnusedStager));
+        let (storage, now) = (Box::new(storage.clone()), Now::default());
+        let opening = Opening::open(storage, &bootstrap, &mut machine, now)?;
+        let config = Config::new(opening.identity());
+        opening.begin(machine, config, Default::default(), Default::default(), now)
+    };
+    let mut parts = start().expect("starts");
+    let base = Base {
+        position: Position::new(5, 1),
+        membership: Membership {
+            members: vec![member],
+            ..Membership::default()
+        },
+        ..Base::default()
+    };
+    let mut snapshot = FullSnapshot {
+        sessions: Sessions::default().to_bytes(),
+        view: 5_u64.to_le_bytes().to_vec(),
+    };
+    engine::save(&*parts.snapshots, &base, &mut snapshot).expect("saves");
+    parts
+        .applier
+        .run(ApplyWork::Install(base))
+        .expect("installs");
+    drop(parts);
+
+    let parts = start().expect("restarts");
+    assert_eq!(parts.applier.machine().count, 5);
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
 
-use little_raft::state_machine::{LibraryState, ResponseCodec};
+use little_raft::state_machine::{LibraryState, ResponseCodec, Stager};
 use little_raft::{Entry, Position, ReplicaId, StateMachine};
 
 /// The durable state: a count, and the position up to which it is applied.
@@ -25,6 +25,7 @@ pub struct Counter {
     pub padding: usize,
     /// The replicas for which it has made a snapshot.
     pub recipients: Mutex<Vec<ReplicaId>>,
+    pub stager: Option<Arc<dyn Stager>>,
 }
 
 impl Counter {
@@ -35,6 +36,7 @@ impl Counter {
             applied_here: 0,
             padding: 0,
             recipients: Mutex::default(),
+            stager: None,
         }
     }
 }
@@ -68,6 +70,9 @@ impl StateMachine for Counter {
     fn durable(&self) -> Option<(Position, LibraryState)> {
         let (_, position, library) = self.disk.at();
         Some((position, library))
+    }
+    fn stager(&self) -> Option<Arc<dyn Stager>> {
+        self.stager.clone()
     }
     fn response_codec() -> Option<ResponseCodec<u64>> {
         Some(ResponseCodec::new())

@@ -49,8 +49,6 @@ pub struct Applier<M: StateMachine> {
     /// The snapshot that was installed last, if the state machine stores its state itself. It is removed once the machine has
     /// stored its index.
     received: Option<u64>,
-    /// The last applied index that the durable log is known to reach.
-    in_log: u64,
     /// The index at which the last snapshot was taken, or up to which a durable machine had stored its state. The log can be cut
     /// behind a skipped entry once this has reached it.
     covered: u64,
@@ -191,7 +189,6 @@ impl<M: StateMachine> Applier<M> {
             newest,
             due_bytes: 0,
             received,
-            in_log: state.position().index,
             shown: Arc::new(state.position().index.into()),
             state,
             config,
@@ -412,7 +409,6 @@ impl<M: StateMachine> Applier<M> {
         let mut answers = Vec::new();
         for entry in runs.iter().flat_map(|run| run.iter()) {
             let ended = self.state.apply(entry)?;
-            self.in_log = entry.position.index;
             self.since_count += 1;
             self.since_bytes += entry.bytes();
             if waiters
@@ -519,11 +515,12 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Removes the received snapshot once both the state machine and the log cover it durably.
-    /// Until then, a restart needs it as evidence of why the state machine is ahead of the log.
+    /// Removes the received snapshot if the state machine has persisted it.
+    ///
+    /// Call this only at startup or after a batch, which both prove that the durable log covers
+    /// the snapshot. Until then, a restart needs it to explain why the state is ahead of the log.
     fn remove_received(&mut self, durable: u64) {
-        let is_obsolete = |at: &mut u64| *at <= durable && *at <= self.in_log;
-        if self.received.take_if(is_obsolete).is_some() {
+        if self.received.take_if(|at| *at <= durable).is_some() {
             if let Err(error) = self.snapshots.remove_to(durable) {
                 self.warn(format!(
                     "a received snapshot is of no more use, and can't be removed: {error}"
