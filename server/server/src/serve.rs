@@ -17,8 +17,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use sd_notify::NotifyState;
@@ -218,6 +218,9 @@ async fn serve_api(
         let compacting = compactor::run(Arc::clone(&api), retention);
         tokio::spawn(compacting)
     });
+    if api.archiver.is_none() {
+        tokio::spawn(archive::report_missing_url(Arc::clone(&api)));
+    }
     if let Some(interval) = config.scrub_interval {
         tokio::spawn(scrub::run(api.reader.clone(), interval));
     }
@@ -308,6 +311,7 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
     Ok(Api {
         hub,
         archiver,
+        unarchived_since: Mutex::default(),
         endings: Endings::default(),
         reader,
         node: Node::new(
@@ -415,6 +419,7 @@ fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
         name: config.name.clone(),
         client_urls: config.client_urls.clone(),
         token_key: None,
+        archives: config.archive.is_some(),
     };
     initial_members.chain([own]).map(|it| (it.id, it)).collect()
 }

@@ -26,6 +26,7 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Kind> {
             name: u.arbitrary()?,
             client_urls: list(u, |u| u.arbitrary())?,
             token_key: None,
+            archives: u.arbitrary()?,
         }),
         3 => Kind::RaiseRevision(RaiseRevision { by: number(u)? }),
         4..=6 => Kind::Txn(txn(u)?),

@@ -33,8 +33,9 @@ mod witnesses;
 mod writes;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
 
 use axum::Router;
 use axum::http::HeaderMap;
@@ -106,6 +107,8 @@ pub struct Api {
     pub reader: Reader,
     /// Writes the archive, if there is one.
     pub archiver: Option<Archiver<Store>>,
+    /// On a member without an archiver: since when the leader has had none, although others do.
+    pub unarchived_since: Mutex<Option<SystemTime>>,
     /// Its watches.
     pub hub: Arc<Hub>,
     /// Tells calls without an end when to end.
@@ -140,12 +143,14 @@ pub struct Api {
 }
 
 impl Api {
-    /// Returns how the archive is doing. Without one, nothing is behind.
+    /// Returns the state of the cluster's archive, as far as this member can observe it.
     pub fn archive_status(&self) -> little_raft_archive::Status {
-        self.archiver
-            .as_ref()
-            .map(Archiver::status)
-            .unwrap_or_default()
+        if let Some(archiver) = &self.archiver {
+            return archiver.status();
+        }
+        let mut status = little_raft_archive::Status::default();
+        status.behind_since = *self.unarchived_since.lock().expect("no holder panics");
+        status
     }
 
     /// Returns the routers for all services and pages.

@@ -100,6 +100,9 @@ pub struct MemberAttributes {
     pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "4")]
     pub token_key: ::core::option::Option<TokenKey>,
+    /// Whether the member has an archive URL.
+    #[prost(bool, tag = "5")]
+    pub archives: bool,
 }
 /// The key that checks the simple tokens of one member. The key that signs them never leaves that member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

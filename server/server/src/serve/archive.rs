@@ -1,14 +1,20 @@
 //! The archive of a server: the log that is kept for it, and its writer.
 
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
 use little_raft::{Builder, Replica};
 use little_raft_archive::Archiver;
 
 use super::ServeError;
+use crate::api::Api;
 use crate::config::Config;
 use crate::store::Store;
 
 /// The log that each member keeps, so that the archive can catch up after a new election or a failure of its store. `docs/archive.md` states it.
 const LOG_BYTES: usize = 128 << 20;
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Lets a member with an archive keep a longer log.
 pub(super) fn keep_log(config: &Config, builder: Builder<Store>) -> Builder<Store> {
@@ -33,4 +39,36 @@ pub(super) fn start(
         action: "start the archiver",
         source: std::io::Error::other(error),
     })
+}
+
+/// Runs on a member without an archive URL. It warns if another member has one, and reports the
+/// archive as lagging while the leader has none.
+pub(super) async fn report_missing_url(api: Arc<Api>) {
+    let mut warned: Option<Instant> = None;
+    loop {
+        let (status, attributes) = (api.node.status(), api.reader.attributes());
+        if status.stopped.is_some() {
+            return;
+        }
+        let others = status.members.iter().filter(|it| it.id != api.id);
+        let others = others.filter_map(|it| attributes.get(&it.id.0));
+        let archiving: Vec<_> = others.filter(|it| it.archives).collect();
+        if let Some(other) = archiving.first()
+            && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+        {
+            tracing::warn!(
+                "this member has no --archive-url, but member {} has one; writes are not archived \
+                 while this member is the leader",
+                other.name
+            );
+            warned = Some(Instant::now());
+        }
+        let is_leader = |id| status.leader.is_some_and(|leader| leader.0 == id);
+        let is_stalled = !archiving.is_empty() && !archiving.iter().any(|it| is_leader(it.id));
+        {
+            let mut since = api.unarchived_since.lock().expect("no holder panics");
+            *since = is_stalled.then(|| since.unwrap_or_else(SystemTime::now));
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
 }

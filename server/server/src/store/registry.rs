@@ -66,7 +66,7 @@ mod tests {
             id,
             name: format!("m{id}"),
             client_urls: vec![format!("http://127.0.0.1:{id}")],
-            token_key: None,
+            ..MemberAttributes::default()
         };
         let members: Attributes = [(1, one(1)), (7, one(7))].into();
         let (id, ttl) = (-5, 60);

@@ -453,7 +453,7 @@ fn what_members_say_survives_a_restart_and_travels_in_the_snapshot() {
         id: 7,
         name: "seven".into(),
         client_urls: vec!["http://h:1".into()],
-        token_key: None,
+        ..MemberAttributes::default()
     };
     let folder = Folder::new("attributes");
     let mut driven =

@@ -438,3 +438,19 @@ fn unpack(folder: &std::path::Path, all: &mut Vec<u8>) {
         }
     }
 }
+
+#[test]
+fn member_without_an_archive_url_warns_and_reports_the_lag() {
+    let archive = Archive::new();
+    let mut three = Server::group(&[&archive.flags()[..], &[], &[]]);
+    until("the warning", || {
+        three[1].said().contains("has no --archive-url")
+    });
+    three[0].kill();
+    until("the lag to be reported", || {
+        let metrics = http(three[1].address(), "/metrics");
+        let name = "little_raft_archive_behind_since_timestamp_seconds ";
+        let mut values = metrics.lines().filter_map(|it| it.strip_prefix(name));
+        values.any(|it| it != "0")
+    });
+}
