@@ -223,11 +223,12 @@ fn a_copy_of_a_member_that_answers_is_not_renewed() {
         group.dir.0.join("copy.member"),
     )
     .expect("it is copied");
-    let refused = Healing::new(copy).repair(&Damage::Log("a test".into()));
+    let refused = Healing::new(&copy).repair(&Damage::Log("a test".into()));
     assert!(
         matches!(refused, Err(HealError::NotRenewed(_))),
         "{refused:?}"
     );
+    assert!(!copy.exists(), "a rejected repair creates no directory");
     assert!(
         group
             .at(1)

@@ -1,5 +1,6 @@
 //! The directory of a replica that is about to give up its data.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use little_raft_core::{HardState, Identity, Position};
@@ -14,6 +15,7 @@ use crate::segment::segment_number;
 use crate::wal::Wal;
 
 /// The part of a stopped replica's directory that can still be read. The directory is locked as long as this value lives.
+#[derive(Default)]
 pub struct DamagedDirectory {
     /// The replica that the directory belongs to, if that can be read.
     pub identity: Option<Identity>,
@@ -25,17 +27,25 @@ pub struct DamagedDirectory {
     pub last: Position,
     /// The names of the log's files and folders. If they are removed in this order, what is left is damaged until nothing is left.
     pub names: Vec<String>,
-    _lock: Box<dyn DiskLock>,
+    _lock: Option<Box<dyn DiskLock>>,
 }
 
 impl DamagedDirectory {
-    /// Locks and reads the directory `dir`. Damage is no error here.
+    /// Locks and reads the directory `dir`. Corruption is not an error here.
+    ///
+    /// A missing directory counts as empty. It is not created, because it may have been renamed,
+    /// and an operator who moves it back would otherwise move it into the new one.
     ///
     /// # Errors
     /// If the directory cannot be locked, or an I/O error occurs. [`OpenError::Locked`] means that the replica is running.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, OpenError> {
         let failed = |error| OpenError::io(dir, error);
-        disk.create_dir(dir).map_err(failed)?;
+        if disk
+            .list(dir)
+            .is_err_and(|it| it.kind() == ErrorKind::NotFound)
+        {
+            return Ok(Self::default());
+        }
         let lock = lock(disk, dir)?;
         let identity = unless_corrupt(Wal::identity(disk, dir))?.flatten();
         let log = match &identity {
@@ -51,7 +61,7 @@ impl DamagedDirectory {
             base: log.base.position,
             last: Position::new(log.last, log.term_at(log.last).unwrap_or(0)),
             names,
-            _lock: lock,
+            _lock: Some(lock),
         })
     }
 }

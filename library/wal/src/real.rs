@@ -151,11 +151,15 @@ impl DiskFile for RealFile {
 
     fn is_at(&self, path: &Path) -> io::Result<bool> {
         use io::ErrorKind::{NotADirectory, NotFound};
+        let open = self.0.metadata()?;
+        // This detects a deletion even if `path` is no longer accessible.
+        if open.nlink() == 0 {
+            return Ok(false);
+        }
         let named = match fs::metadata(path) {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(false),
             named => named?,
         };
-        let open = self.0.metadata()?;
         Ok((named.dev(), named.ino()) == (open.dev(), open.ino()))
     }
 }
@@ -163,6 +167,20 @@ impl DiskFile for RealFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn deletion_is_detected_even_if_the_path_cannot_be_resolved() {
+        let name = format!("little-raft-deleted-{}", std::process::id());
+        let path = std::env::temp_dir().join(name);
+        let file = RealDisk.create(&path).expect("creates");
+        assert!(file.is_at(&path).expect("checks"));
+        fs::remove_file(&path).expect("deletes");
+        // Unlike missing permissions, a loop of symbolic links also fails for root.
+        std::os::unix::fs::symlink(&path, &path).expect("links");
+        let found = file.is_at(&path);
+        fs::remove_file(&path).expect("deletes");
+        assert!(!found.expect("checks"));
+    }
 
     #[test]
     fn a_lock_is_let_go_though_a_child_has_its_file_open() {

@@ -523,7 +523,7 @@ fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
         .is_at(path)
         .map_err(|error| ReadError::io(path, error))?
     {
-        let what = "the file or its directory was deleted, renamed or replaced while in use";
+        let what = "the file or its directory was deleted, renamed or replaced while in use (if it was renamed, move it back)";
         return Err(Damage::new(path, 0, what).into());
     }
     Ok(())

@@ -221,6 +221,7 @@ async fn serve_api(
     if api.archiver.is_none() {
         tokio::spawn(archive::report_missing_url(Arc::clone(&api)));
     }
+    tokio::spawn(scrub::watch_file(api.reader.clone()));
     if let Some(interval) = config.scrub_interval {
         tokio::spawn(scrub::run(api.reader.clone(), interval));
     }

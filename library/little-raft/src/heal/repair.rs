@@ -55,6 +55,8 @@ impl Healing {
         };
         let to = self.log_dir.join(&folder);
         mark.begin_repair(damage.to_string(), began, Some(folder));
+        let created = RealDisk.create_dir(&self.log_dir);
+        created.map_err(not_moved(&self.log_dir))?;
         self.write_mark_or_warn(&mark);
         move_aside(self.given_up(&old, damage), &to)?;
         self.make_room(&mark, &to)

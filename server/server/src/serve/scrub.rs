@@ -10,6 +10,7 @@ use crate::store::{Reader, Revision};
 /// A pass reads this many bytes at a time, and pauses after them: 10 MB a second.
 const STEP_BYTES: usize = 1_000_000;
 const PAUSE: Duration = Duration::from_millis(100);
+const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Makes a pass after each interval. Damage fails the store, and that ends the replica.
 pub(super) async fn run(reader: Reader, interval: Duration) {
@@ -25,5 +26,12 @@ pub(super) async fn run(reader: Reader, interval: Duration) {
             sleep(PAUSE).await;
         }
         sleep(interval).await;
+    }
+}
+
+/// Fails the store, which stops the replica, if the store's file is deleted.
+pub(super) async fn watch_file(reader: Reader) {
+    while reader.check_exists().is_ok() {
+        sleep(EXISTENCE_INTERVAL).await;
     }
 }

@@ -331,3 +331,11 @@ fn running_member_heals_after_its_directory_is_removed() {
     three[0].kill();
     soon(&three[2].client_url, &["put", "its vote", "counts"]);
 }
+
+#[test]
+fn running_member_heals_after_its_store_is_deleted() {
+    let three = three(&[]);
+    fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
+    await_whole(&three[2]);
+    assert!(data(&three[2]).join("store.redb").exists());
+}

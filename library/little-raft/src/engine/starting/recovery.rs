@@ -94,7 +94,7 @@ fn check_no_entries_lost(at: &Base, opened: &Opened) -> Result<(), StorageError>
     }
     let text = format!(
         "the log has lost entries: the state machine has applied {}, which is not in the log (last \
-         index: {})",
+         index: {}); keep the data directory, because its state may be the newest copy",
         at.position, log.last
     );
     Err(StorageError::Damaged(text.into()))
