@@ -31,6 +31,7 @@ pub enum Event {
     /// A whole snapshot has arrived from this replica. It is of the state at this position.
     SnapshotReceived(ReplicaId, Position),
     /// The log can't grow: the disk is full, or the process has too many open files. Nothing is proposed meanwhile.
+    /// Also reported while [applying is paused](crate::Status::apply_error).
     DiskFull,
     /// The log can grow again.
     DiskFree,

@@ -4,7 +4,8 @@
 //! all others that come to this command, at each start again. If no corrected program is at hand, an operator calls [`skip_entry`]
 //! for each replica that has stopped, and starts them. The group then goes on without that entry, and keeps all others.
 //!
-//! - A replica agrees to a skip only if its last attempt at the entry has failed. It never tries that entry again.
+//! - A replica agrees to a skip only if its last attempt at the entry has panicked. It never tries that entry again.
+//!   An [I/O error](crate::StateMachine::try_apply) does not count.
 //! - The skip holds once a majority of the voters with a state machine has agreed. Until then they apply nothing.
 //! - It then holds for all replicas. One that lacks the entry gets a snapshot in its place. One that has the entry may stop at it once
 //!   more, and skips it at its next start.

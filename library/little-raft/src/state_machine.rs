@@ -57,6 +57,21 @@ pub trait StateMachine: Send + 'static {
     /// the old one did, and get new ones only once it runs everywhere.
     fn apply(&mut self, entry: Entry<'_>) -> Self::Response;
 
+    /// Applies one committed command, or reports an I/O error. A replica calls only this method,
+    /// which by default calls [`apply`](Self::apply). Override it if applying reads or writes
+    /// files: a panic on a full disk would make a valid command look like a poison entry.
+    ///
+    /// # Errors
+    /// An error pauses applying on this replica, and the same command is retried with backoff until
+    /// it succeeds or the replica stops. A failed attempt must therefore be safe to repeat.
+    /// [`Status::apply_error`](crate::Status::apply_error) describes the pause.
+    ///
+    /// [`io::ErrorKind::InvalidData`] means that the local state is corrupt, and stops the replica.
+    /// No error allows the entry to be [skipped](crate::skip).
+    fn try_apply(&mut self, entry: Entry<'_>) -> io::Result<Self::Response> {
+        Ok(self.apply(entry))
+    }
+
     /// An owned, consistent view of the state as it is now. Called between two commands, so it should be cheap
     /// (a clone of an `Arc`, a read transaction); it is written out in the background.
     ///
@@ -79,7 +94,8 @@ pub trait StateMachine: Send + 'static {
     /// Replaces the whole state by what [`Snapshot::write_to`] wrote, here or on another replica.
     ///
     /// # Errors
-    /// An error stops the replica. The state must then be the old one or be refused at the next start.
+    /// A full disk is retried as in [`commit`](Self::commit), and any other error stops the
+    /// replica. The state must then be the old one or be refused at the next start.
     fn restore(&mut self, snapshot: &mut dyn io::Read) -> io::Result<()>;
 
     /// For durable machines: makes all that was applied (or restored) up to `upto` take effect atomically, together
@@ -88,7 +104,9 @@ pub trait StateMachine: Send + 'static {
     /// [`durable`](Self::durable). `library/examples/durable.rs` is a whole one.
     ///
     /// # Errors
-    /// An error stops the replica.
+    /// [`io::ErrorKind::StorageFull`] and [`io::ErrorKind::QuotaExceeded`] pause a running replica
+    /// as in [`try_apply`](Self::try_apply), so the call must be safe to repeat after them. Any
+    /// other error stops the replica, because a failed fsync must not be retried.
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         let _ = (upto, library);
         Ok(())
@@ -152,6 +170,8 @@ pub trait StateMachine: Send + 'static {
 
     /// The time that [`wake_at`](Self::wake_at) has named has come. This is called on all replicas at the same place of the log, so
     /// all that holds for [`apply`](Self::apply) holds here. [`Entry::time`] is that time or a later one, and the command is empty.
+    ///
+    /// It cannot report an I/O error, so leave any writes to [`commit`](Self::commit).
     fn wake(&mut self, entry: Entry<'_>) {
         let _ = entry;
     }

@@ -2,6 +2,7 @@
 
 mod pace;
 
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -60,8 +61,27 @@ pub struct Status {
     pub refused: Option<Refused>,
     /// Its last [repair](crate::heal), which may still be under way.
     pub repair: Option<Repair>,
+    /// The I/O error that has paused applying, until a retry succeeds.
+    pub apply_error: Option<ApplyError>,
     /// Why it no longer runs; nothing while it does.
     pub stopped: Option<StopReason>,
+}
+
+/// An I/O error of the state machine that has [paused applying](crate::StateMachine::try_apply).
+///
+/// The replica keeps replicating and voting, but its reads wait and may time out. It counts as
+/// having a full disk: a leader transfers leadership or, if no other replica is eligible, rejects
+/// proposals with [`DiskFull`](crate::error::ProposeError::DiskFull).
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("applying is paused at index {index} until a retry succeeds: {message}")]
+#[non_exhaustive]
+pub struct ApplyError {
+    /// The index that is being applied, committed or restored.
+    pub index: u64,
+    /// The kind of the error.
+    pub kind: io::ErrorKind,
+    /// The message of the error.
+    pub message: Arc<str>,
 }
 
 /// A follower, as its leader sees it.
@@ -124,7 +144,7 @@ impl Abandoned for WatchEnded {
     }
 }
 
-/// Gives a replica's status whenever leadership, membership or its running has changed; the indices come along.
+/// Gives a replica's status whenever leadership, membership, its apply error or its running has changed; the indices come along.
 ///
 /// A watcher that looks rarely misses only the states in between.
 pub struct StatusWatch {
@@ -230,6 +250,7 @@ impl SharedStatus {
             fitting_timing: Timing::default(),
             refused: None,
             repair: None,
+            apply_error: None,
             stopped: None,
         };
         Self {
@@ -260,6 +281,15 @@ impl SharedStatus {
     pub(crate) fn set_repair(&self, repair: Option<Repair>) {
         self.lock().status.repair = repair;
         self.look_at_conditions();
+    }
+
+    pub(crate) fn set_apply_error(&self, error: Option<ApplyError>) {
+        let mut inner = self.lock();
+        if inner.status.apply_error != error && inner.status.stopped.is_none() {
+            inner.status.apply_error = error;
+            self.tell(inner);
+            self.look_at_conditions();
+        }
     }
 
     pub(crate) fn watch(self: &Arc<Self>) -> StatusWatch {

@@ -40,6 +40,7 @@ pub use machine::applier::{
 };
 pub use machine::digests::{DigestCommand, DigestReport};
 pub use machine::replicated::Replicated;
+pub(crate) use machine::retry::Pause;
 pub use machine::sessions::{SessionCommand, Sessions};
 pub(crate) use machine::skips::Agreement;
 pub use machine::skips::SkipCommand;

@@ -23,6 +23,7 @@
 #[cfg(feature = "net")]
 mod downloads;
 mod joining;
+mod pause;
 mod queue;
 mod raft_thread;
 mod read_snapshot;
@@ -40,6 +41,7 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 use little_raft_core::{Input, Member, Message, ReplicaId};
 
+use self::pause::Blocked;
 use self::queue::{Limits, Queue, Refused};
 use self::raft_thread::RaftThread;
 use self::scrub::Scrub;
@@ -92,6 +94,7 @@ pub(crate) struct Runtime<M: StateMachine> {
     mark: Queue<()>,
     /// Asks for a look at all stored data, because a read has met damage.
     scrub: Queue<()>,
+    blocked: Mutex<Blocked>,
     pub(crate) status: Arc<SharedStatus>,
     /// The version of the state machine, as its user has named it.
     #[cfg(feature = "net")]
@@ -153,6 +156,7 @@ impl<M: StateMachine> Runtime<M> {
             record: Queue::new(OUTSIDE),
             mark: Queue::new(OUTSIDE),
             scrub: Queue::new(OUTSIDE),
+            blocked: Mutex::default(),
             #[cfg(feature = "net")]
             version: scrub
                 .as_ref()

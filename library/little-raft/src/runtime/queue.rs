@@ -119,6 +119,15 @@ impl<T> Queue<T> {
         self.lock().is_closed
     }
 
+    /// Waits until the queue is closed, for at most `timeout`. Returns whether it is closed.
+    pub(super) fn wait_until_closed(&self, timeout: Duration) -> bool {
+        let is_open = |state: &mut State<T>| !state.is_closed;
+        let waited = self
+            .filled
+            .wait_timeout_while(self.lock(), timeout, is_open);
+        waited.unwrap_or_else(PoisonError::into_inner).0.is_closed
+    }
+
     fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) {
         state.items.push_back(item);
         if std::mem::take(&mut state.sleeps) {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use little_raft_core::{Base, Input};
 
+use super::pause::Backoff;
 use super::stop::{lock, panicked};
 use super::{RecordKeeper, Runtime, SharedCluster, skipping};
 use crate::clock;
@@ -63,7 +64,10 @@ pub(super) fn write_log<M: StateMachine>(
             runtime.observer.tell(&Event::Flushed(time));
         }
         is_full = outcome.retry;
-        outcome.tell(|input| runtime.inbox.push(EngineInput::Raft(input)));
+        outcome.tell(|input| match input {
+            Input::HasDiskSpace(has_space) => runtime.update_blocked(|it| it.log = !has_space),
+            input => runtime.inbox.push(EngineInput::Raft(input)),
+        });
     }
     log.run(runtime.log.drain())?;
     Ok(log.maintain()?)
@@ -151,6 +155,7 @@ pub(super) fn apply<M: StateMachine>(
     snapshots: &Arc<dyn SnapshotFiles>,
     notes: Option<&Notes>,
 ) -> Result<(), StopReason> {
+    applier.retry_with(Backoff::new(runtime.clone()));
     let mut works = VecDeque::new();
     let outcome = catch_unwind(AssertUnwindSafe(|| match notes {
         Some(notes) if !skipping::prepare(runtime, &mut applier, notes)? => Ok(()),

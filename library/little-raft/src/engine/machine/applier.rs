@@ -10,6 +10,7 @@ use little_raft_core::{Apply, Base, Entry as LogEntry, Position, Question, Repli
 
 use crate::engine::machine::digests::DigestReport;
 use crate::engine::machine::replicated::Replicated;
+use crate::engine::machine::retry::{Pause, Retry};
 use crate::engine::snapshots::pieces::FullSnapshot;
 use crate::engine::snapshots::source::Source;
 use crate::engine::waiting::outcome::Waiter;
@@ -315,6 +316,11 @@ impl<M: StateMachine> Applier<M> {
         self.state.applying
     }
 
+    /// Retries the state machine's I/O errors after `pause`, instead of returning them.
+    pub(crate) fn retry_with(&mut self, pause: impl Pause + 'static) {
+        self.state.retry = Retry(Some(Box::new(pause)));
+    }
+
     /// Skips this entry when it comes.
     pub(crate) fn skip(&mut self, entry: EntryId) {
         self.state.to_skip.push(entry);
@@ -432,8 +438,8 @@ impl<M: StateMachine> Applier<M> {
     }
 
     fn install(&mut self, base: &Base) -> Result<Applied, StopReason> {
-        let stream = self.snapshots.open(base.position)?;
-        self.state.install(base, stream)?;
+        let open = || self.snapshots.open(base.position);
+        self.state.install(base, open)?;
         match self.state.is_durable() {
             true => self.received = Some(base.position.index),
             false => self.newest = Some(base.clone()),

@@ -4,5 +4,6 @@ pub(in crate::engine) mod applier;
 pub(in crate::engine) mod digests;
 pub(in crate::engine) mod group_clock;
 pub(in crate::engine) mod replicated;
+pub(in crate::engine) mod retry;
 pub(in crate::engine) mod sessions;
 pub(in crate::engine) mod skips;

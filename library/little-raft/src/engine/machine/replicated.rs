@@ -8,11 +8,12 @@ use bytes::Bytes;
 use little_raft_core::{Base, Codec, Entry as LogEntry, EntryKind, Position, ReplicaId};
 
 use crate::engine::machine::digests::{DigestCommand, DigestReport, Digests};
+use crate::engine::machine::retry::{Retry, is_disk_full, is_not_corruption};
 use crate::engine::machine::sessions::{SessionCommand, Sessions};
 use crate::engine::machine::skips::SkipCommand;
 use crate::engine::snapshots::pieces::{self, FullSnapshot};
 use crate::engine::waiting::outcome::{Ended, Outcome};
-use crate::error::{ProposeError, StopReason};
+use crate::error::{ProposeError, StopReason, StorageError};
 use crate::session::Once;
 use crate::skip::EntryId;
 use crate::state_machine::{Entry, LibraryState, ResponseCodec, StateMachine};
@@ -33,6 +34,7 @@ pub struct Replicated<M> {
     pub(super) to_skip: Vec<EntryId>,
     /// The entry whose commands the machine is applying.
     pub(super) applying: Option<EntryId>,
+    pub(super) retry: Retry,
 }
 
 impl<M: StateMachine> Replicated<M> {
@@ -48,6 +50,7 @@ impl<M: StateMachine> Replicated<M> {
             digest_report: None,
             to_skip: Vec::new(),
             applying: None,
+            retry: Retry::default(),
         }
     }
 
@@ -121,28 +124,37 @@ impl<M: StateMachine> Replicated<M> {
             return Ok(());
         }
         let library = LibraryState::new(&self.at, &self.sessions);
-        let committed = self.machine.commit(self.at.position, &library);
+        let position = self.at.position;
+        let commit = || self.machine.commit(position, &library);
+        let committed = self.retry.run(position.index, is_disk_full, commit);
         committed.map_err(machine_failed)
     }
 
-    /// Rule 10: a snapshot is installed whole, and never rolls the state back.
+    /// Rule 10: a snapshot is installed whole, and never rolls the state back. `open` is called
+    /// once for each attempt.
     ///
     /// # Errors
     /// If the stream is damaged, and those of the machine. The state must not be used then.
     ///
     /// # Panics
     /// If the snapshot is older than the state.
-    pub fn install(
+    pub fn install<R: Read + Send + 'static>(
         &mut self,
         base: &Base,
-        stream: impl Read + Send + 'static,
+        open: impl Fn() -> Result<R, StorageError>,
     ) -> Result<(), StopReason> {
         let (new, old) = (base.position, self.at.position);
         assert!(
             new.index >= old.index,
             "a snapshot at {new} would roll back a machine at {old}"
         );
-        self.sessions = pieces::restore(&mut self.machine, stream).map_err(machine_failed)?;
+        // Only the state machine's errors are retried. Those of the storage keep their type.
+        let restore = || match open() {
+            Ok(stream) => pieces::restore(&mut self.machine, stream).map(Ok),
+            Err(error) => Ok(Err(error)),
+        };
+        let restored = self.retry.run(new.index, is_disk_full, restore);
+        self.sessions = restored.map_err(machine_failed)??;
         self.at = base.clone();
         self.digests.forget();
         self.commit()
@@ -210,19 +222,26 @@ impl<M: StateMachine> Replicated<M> {
         payload: &Bytes,
     ) -> Result<Outcome<M::Response>, StopReason> {
         let (position, time) = (entry.position, self.sessions.tell_time(entry.time));
-        let mut apply = |command| self.machine.apply(Entry::new(position, time, command));
-        self.applying = Some(EntryId::of(entry));
-        let outcome = match kind {
-            EntryKind::Command => Ok(Outcome::Response(apply(payload))),
+        let mut apply = |command: &Bytes| {
+            let attempt = || {
+                self.applying = Some(EntryId::of(entry));
+                let response = self.machine.try_apply(Entry::new(position, time, command));
+                self.applying = None;
+                response
+            };
+            let response = self.retry.run(position.index, is_not_corruption, attempt);
+            response.map_err(machine_failed)
+        };
+        match kind {
+            EntryKind::Command => apply(payload).map(Outcome::Response),
             EntryKind::Commands => {
                 let commands = Vec::<Bytes>::from_bytes(payload.clone());
                 let commands = commands.map_err(|_| unreadable("commands", position))?;
-                Ok(Outcome::Responses(commands.iter().map(apply).collect()))
+                let responses: Result<_, _> = commands.iter().map(apply).collect();
+                responses.map(Outcome::Responses)
             }
             _ => Err(unreadable("command", position)),
-        };
-        self.applying = None;
-        outcome
+        }
     }
 
     /// Stops a replica that has applied an entry which the group skips.
@@ -391,7 +410,7 @@ mod tests {
         let (mut stream, view) = (Vec::new(), one.snapshot());
         let written = view.and_then(|mut view| view.write_to(&mut stream));
         written.expect("it is in memory");
-        let installed = other.install(&one.base(), io::Cursor::new(stream));
+        let installed = other.install(&one.base(), || Ok(io::Cursor::new(stream.clone())));
         installed.expect("it is whole");
         for replica in [&mut one, &mut other] {
             replica.apply(&command(2, 500)).expect("it is applied");

@@ -1,0 +1,82 @@
+//! Pauses the apply thread while the state machine reports an I/O error.
+//!
+//! The replica keeps replicating and voting. It counts as having a full disk, so a leader transfers
+//! leadership, or rejects proposals if no other replica is eligible.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use little_raft_core::Input;
+
+use super::Runtime;
+use super::stop::lock;
+use crate::engine::{EngineInput, Pause};
+use crate::state_machine::StateMachine;
+use crate::status::ApplyError;
+
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// The parts of a replica that currently cannot write.
+#[derive(Default)]
+pub(super) struct Blocked {
+    pub(super) log: bool,
+    state_machine: bool,
+}
+
+impl<M: StateMachine> Runtime<M> {
+    /// Updates the blocked parts, and reports any change in the replica's ability to write.
+    pub(super) fn update_blocked(&self, update: impl FnOnce(&mut Blocked)) {
+        // The input is queued under the lock, so that the updates of two threads stay in order.
+        let mut blocked = lock(&self.blocked);
+        let was_blocked = blocked.log || blocked.state_machine;
+        update(&mut blocked);
+        let is_blocked = blocked.log || blocked.state_machine;
+        if is_blocked != was_blocked {
+            let input = Input::HasDiskSpace(!is_blocked);
+            self.inbox.push(EngineInput::Raft(input));
+        }
+    }
+}
+
+/// Waits with exponential backoff, and publishes the error in the log and the status.
+pub(super) struct Backoff<M: StateMachine> {
+    runtime: Arc<Runtime<M>>,
+    /// The last delay, or `None` while applying is not paused.
+    delay: Option<Duration>,
+}
+
+impl<M: StateMachine> Backoff<M> {
+    pub(super) fn new(runtime: Arc<Runtime<M>>) -> Self {
+        let delay = None;
+        Self { runtime, delay }
+    }
+}
+
+impl<M: StateMachine> Pause for Backoff<M> {
+    fn wait(&mut self, index: u64, error: &io::Error) -> bool {
+        let runtime = &self.runtime;
+        let error = ApplyError {
+            index,
+            kind: error.kind(),
+            message: error.to_string().into(),
+        };
+        if self.delay.is_none() {
+            runtime.observer.warn(error.to_string());
+            runtime.update_blocked(|blocked| blocked.state_machine = true);
+        }
+        runtime.status.set_apply_error(Some(error));
+        let delay = self.delay.map_or(BACKOFF_MIN, |it| BACKOFF_MAX.min(2 * it));
+        self.delay = Some(delay);
+        !runtime.apply.wait_until_closed(delay)
+    }
+
+    fn resume(&mut self) {
+        self.delay = None;
+        tracing::info!(id = %self.runtime.status.get().id, "applying has resumed");
+        self.runtime
+            .update_blocked(|blocked| blocked.state_machine = false);
+        self.runtime.status.set_apply_error(None);
+    }
+}

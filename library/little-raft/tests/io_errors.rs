@@ -1,0 +1,228 @@
+//! I/O errors of a durable state machine pause applying, and never allow an entry to be skipped.
+#![allow(missing_docs)]
+
+mod common;
+
+use std::io::{self, ErrorKind, Read};
+use std::sync::{Arc, Mutex};
+
+use common::durable::{Counter, Disk};
+use common::{BOUND, Bound, Dir, outcome, response, stop, timing, until};
+use little_raft::builtin::{MemoryCluster, MemoryStorage};
+use little_raft::error::{ProposeError, StopReason};
+use little_raft::state_machine::LibraryState;
+use little_raft::status::ApplyError;
+use little_raft::{Builder, Entry, Position, Replica, StateMachine, Storage};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Operation {
+    /// Applying the command `write`.
+    Apply,
+    Commit,
+    Restore,
+}
+
+/// The operation that currently fails, and the kind of its error.
+#[derive(Clone, Default)]
+struct Fault(Arc<Mutex<Option<(Operation, ErrorKind)>>>);
+
+impl Fault {
+    fn set(&self, operation: Operation, kind: ErrorKind) {
+        *self.0.lock().unwrap() = Some((operation, kind));
+    }
+
+    fn clear(&self) {
+        *self.0.lock().unwrap() = None;
+    }
+
+    fn check(&self, operation: Operation) -> io::Result<()> {
+        match *self.0.lock().unwrap() {
+            Some((failing, kind)) if failing == operation => Err(kind.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+struct Faulty(Counter, Fault);
+
+impl StateMachine for Faulty {
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    fn apply(&mut self, _: Entry<'_>) -> u64 {
+        unreachable!("a replica calls `try_apply`")
+    }
+    fn try_apply(&mut self, entry: Entry<'_>) -> io::Result<u64> {
+        if entry.command == "write" {
+            self.1.check(Operation::Apply)?;
+        }
+        Ok(self.0.apply(entry))
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        self.0.snapshot()
+    }
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        self.0.restore(snapshot)?;
+        self.1.check(Operation::Restore)
+    }
+    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+        self.1.check(Operation::Commit)?;
+        self.0.commit(upto, library)
+    }
+    fn durable(&self) -> Option<(Position, LibraryState)> {
+        self.0.durable()
+    }
+}
+
+/// The parts of a member that survive a restart.
+#[derive(Default)]
+struct Host {
+    log: MemoryStorage,
+    disk: Disk,
+    fault: Fault,
+}
+
+impl Host {
+    fn start(&self, builder: Builder<Faulty>) -> Replica<Faulty> {
+        let machine = Faulty(Counter::open(&self.disk), self.fault.clone());
+        let builder = builder.timing(timing()).storage(self.log.clone());
+        builder.timeout(BOUND).start(machine).unwrap()
+    }
+
+    fn start_alone(&self, dir: &Dir) -> Replica<Faulty> {
+        let builder = Replica::builder(1).members([(1, "")]).data_dir(&dir.0);
+        let replica = self.start(builder.cluster(MemoryCluster::new().link(1)));
+        outcome(replica.read_barrier()).unwrap();
+        replica
+    }
+
+    fn start_member(&self, id: u64, network: &MemoryCluster) -> Replica<Faulty> {
+        let builder = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
+        let builder = builder.snapshot_entries(10).cache_max(1 << 20);
+        self.start(builder.cluster(network.link(id)))
+    }
+}
+
+fn paused(replica: &Replica<Faulty>) -> ApplyError {
+    until("a pause", || {
+        assert_eq!(replica.stopped(), None);
+        replica.status().apply_error
+    })
+}
+
+fn count(replica: &Replica<Faulty>) -> u64 {
+    outcome(replica.read(|machine| machine.0.count)).unwrap()
+}
+
+#[test]
+fn failed_command_is_retried_without_repeating_others() {
+    let _bound = Bound::new();
+    let (host, dir) = (Host::default(), Dir::new("retry-apply"));
+    let replica = host.start_alone(&dir);
+    host.fault.set(Operation::Apply, ErrorKind::Other);
+    let commands = replica.propose_together(["first", "write", "last"], Default::default());
+    assert_eq!(paused(&replica).kind, ErrorKind::Other);
+    assert_eq!(
+        outcome(replica.propose("more")),
+        Err(ProposeError::DiskFull)
+    );
+
+    host.fault.clear();
+    assert_eq!(response(commands), Ok(vec![1, 2, 3]));
+    assert_eq!(replica.status().apply_error, None);
+    assert_eq!(outcome(replica.propose("more")), Ok(4));
+    stop([replica]);
+}
+
+#[test]
+fn commit_is_retried_on_a_full_disk() {
+    let _bound = Bound::new();
+    let (host, dir) = (Host::default(), Dir::new("retry-commit"));
+    let replica = host.start_alone(&dir);
+    host.fault.set(Operation::Commit, ErrorKind::StorageFull);
+    let command = replica.propose("write");
+    paused(&replica);
+    host.fault.clear();
+    assert_eq!(outcome(command), Ok(1));
+    assert_eq!(host.disk.at().0, 1);
+    stop([replica]);
+}
+
+#[test]
+fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
+    let _bound = Bound::new();
+    let (host, dir) = (Host::default(), Dir::new("retry-stop"));
+    let replica = host.start_alone(&dir);
+    host.fault.set(Operation::Apply, ErrorKind::StorageFull);
+    let command = replica.propose("write");
+    paused(&replica);
+    assert_eq!(outcome(replica.stop()), Ok(()));
+    assert!(matches!(outcome(command), Err(ProposeError::Unknown(_))));
+    assert!(!dir.0.join("skips").exists());
+
+    host.fault.clear();
+    let replica = host.start_alone(&dir);
+    assert_eq!(count(&replica), 1);
+    stop([replica]);
+}
+
+#[test]
+fn corruption_and_failed_sync_stop_the_replica_without_a_skip() {
+    let _bound = Bound::new();
+    for (operation, kind) in [
+        (Operation::Apply, ErrorKind::InvalidData),
+        (Operation::Commit, ErrorKind::Other),
+    ] {
+        let (host, dir) = (Host::default(), Dir::new("retry-never"));
+        let replica = host.start_alone(&dir);
+        host.fault.set(operation, kind);
+        assert!(outcome(replica.propose("write")).is_err());
+        until("the replica to stop", || replica.stopped());
+        let reason = outcome(replica.stop());
+        assert!(matches!(reason, Err(StopReason::Machine(_))), "{reason:?}");
+        assert!(!dir.0.join("skips").exists());
+    }
+}
+
+#[test]
+fn paused_leader_transfers_leadership() {
+    let _bound = Bound::new();
+    let (network, hosts) = (MemoryCluster::new(), <[Host; 3]>::default());
+    let replicas = [1, 2, 3].map(|id| hosts[id as usize - 1].start_member(id, &network));
+    let leader = until("a leader", || replicas[0].status().leader);
+    let old = leader.0 as usize - 1;
+    let other = &replicas[(old + 1) % 3];
+    hosts[old].fault.set(Operation::Apply, ErrorKind::Other);
+    assert_eq!(outcome(other.propose("write")), Ok(1));
+    paused(&replicas[old]);
+    until("a new leader", || {
+        other.status().leader.filter(|it| *it != leader)
+    });
+    assert_eq!(outcome(other.propose("write")), Ok(2));
+
+    hosts[old].fault.clear();
+    assert_eq!(count(&replicas[old]), 2);
+    stop(replicas);
+}
+
+#[test]
+fn snapshot_is_restored_once_there_is_space() {
+    let _bound = Bound::new();
+    let (network, hosts) = (MemoryCluster::new(), <[Host; 3]>::default());
+    let [first, second] = [1, 2].map(|id| hosts[id as usize - 1].start_member(id, &network));
+    let is_compacted = |host: &Host| host.log.reader().entries(1, 1, 1).is_err();
+    until("a leader", || first.status().leader);
+    let total = until("compacted logs", || {
+        let commands: Vec<_> = (0..1_000).map(|_| first.propose("write")).collect();
+        let total = commands.into_iter().map(|it| outcome(it).unwrap()).max();
+        total.filter(|_| hosts[..2].iter().all(is_compacted))
+    });
+    hosts[2]
+        .fault
+        .set(Operation::Restore, ErrorKind::StorageFull);
+    let third = hosts[2].start_member(3, &network);
+    paused(&third);
+    hosts[2].fault.clear();
+    assert_eq!(count(&third), total);
+    stop([first, second, third]);
+}
