@@ -37,9 +37,9 @@ impl ReplicaOptions {
         let paths = state.iter().map(|name| self.data_dir.join(name));
         let repaired = paths.fold(self.healing(), Healing::state).repair(damage);
         match &repaired {
-            Ok(()) => eprintln!("replica {} heals: {damage}", self.id),
+            Ok(()) => crate::log!("replica {} heals: {damage}", self.id),
             Err(HealError::Alone) => {}
-            Err(why) => eprintln!("replica {} can't heal: {why}", self.id),
+            Err(why) => crate::log!("replica {} can't heal: {why}", self.id),
         }
         repaired.is_ok()
     }

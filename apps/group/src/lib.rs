@@ -1,9 +1,11 @@
 //! The parts that all apps use: the options of a replica, its port for clients, its archive, and three replicas on one machine.
 
 mod archive;
+mod disk;
 mod hang_up;
 mod heal;
 mod list;
+mod log;
 mod metrics;
 mod options;
 mod port;
@@ -23,6 +25,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 pub use archive::{Archiving, show_warnings};
+pub use disk::{DiskFull, DiskSpace, propose};
 pub use hang_up::WatchedStream;
 pub use list::ArchiveCommand;
 pub use metrics::{METRICS_TYPE, metrics};
@@ -51,7 +54,7 @@ pub fn end(result: Result<(), Box<dyn Error>>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {error}");
+            crate::log!("error: {error}");
             ExitCode::FAILURE
         }
     }

@@ -105,7 +105,7 @@ impl ReplicaOptions {
         };
         let replica = set(replica).start(machine)?;
         let archiving = Archiving::start(archive, &replica)?;
-        eprintln!("replica {} has started", self.id);
+        crate::log!("replica {} has started", self.id);
         Ok((replica, archiving))
     }
 }

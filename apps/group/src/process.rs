@@ -60,19 +60,19 @@ fn tell_of_leadership(mut replica: StatusWatch) {
     let mut leader = None;
     while let Some(status) = replica.next().wait().ok().filter(|it| it.stopped.is_none()) {
         if status.leader != leader && status.leader == Some(status.id) {
-            eprintln!("replica {} leads", status.id);
+            crate::log!("replica {} leads", status.id);
         }
         leader = status.leader;
     }
 }
 
 fn end(options: &ReplicaOptions, state: &[&str], reason: &StopReason) {
-    eprintln!("replica {} has stopped: {reason}", options.id);
+    crate::log!("replica {} has stopped: {reason}", options.id);
     if let StopReason::Command { entry, .. } = reason {
-        eprintln!("{}", skip::advice(&options.data_dir, *entry));
+        crate::log!("{}", skip::advice(&options.data_dir, *entry));
     }
     if Damage::of(reason).is_some_and(|damage| options.repair(state, &damage)) {
-        eprintln!("it can't start again: {}", start_again());
+        crate::log!("it can't start again: {}", start_again());
     }
     process::exit(reason.is_failure().into());
 }

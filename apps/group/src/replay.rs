@@ -31,8 +31,8 @@ pub trait Restorable: StateMachine + Sized {
     /// Checks a replayed state. Only a machine that goes on with damaged parts needs this.
     ///
     /// # Errors
-    /// The text names the damaged parts.
-    fn check(&self) -> Result<(), String> {
+    /// [`io::ErrorKind::InvalidData`] names the corrupt parts. Other errors prove no corruption.
+    fn check(&self) -> io::Result<()> {
         Ok(())
     }
 }
@@ -46,6 +46,9 @@ pub enum ReplayError {
     /// There is no place for the state.
     #[error("can't make a temporary directory for the replay: {0}")]
     Directory(#[from] io::Error),
+    /// An I/O error prevented the check of the state.
+    #[error("cannot check the replayed state: {0}")]
+    Check(io::Error),
     /// The state has this damage from each snapshot that was tried.
     #[error(
         "at this moment of the archive, {0}; no earlier snapshot helps, so choose a moment after the next snapshot"
@@ -69,14 +72,18 @@ impl<M: Restorable> Replayed<M> {
         archive: &Archive,
         moment: Moment<M>,
         parent: &Path,
-        check: impl Fn(&M) -> Result<(), String>,
+        check: impl Fn(&M) -> io::Result<()>,
     ) -> Result<Self, ReplayError> {
         let (mut replayed, mut tried) = (Self::unchecked(archive, moment, parent)?, 1);
-        while let Err(damage) = check(replayed.past.machine()) {
+        while let Err(error) = check(replayed.past.machine()) {
+            if error.kind() != io::ErrorKind::InvalidData {
+                return Err(ReplayError::Check(error));
+            }
+            let damage = error.to_string();
             if tried == SNAPSHOTS_MAX {
                 return Err(ReplayError::Damaged(damage));
             }
-            eprintln!("in the replay of the archive, {damage}; the snapshot before is tried");
+            crate::log!("in the replay of the archive, {damage}; the snapshot before is tried");
             let earlier = archive.clone().before_snapshot_of(&replayed.past);
             drop(replayed);
             replayed = match Self::unchecked(&earlier, moment, parent) {

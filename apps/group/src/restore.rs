@@ -2,6 +2,7 @@
 
 use std::env;
 use std::error::Error;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use little_raft::recovery::Restoration;
@@ -98,9 +99,9 @@ impl RestoreOptions {
         }
     }
 
-    fn check(&self, machine: &impl Restorable) -> Result<(), String> {
+    fn check(&self, machine: &impl Restorable) -> io::Result<()> {
         match machine.check() {
-            Err(damage) if self.allow_damage => {
+            Err(damage) if self.allow_damage && damage.kind() == io::ErrorKind::InvalidData => {
                 eprintln!("warning: {damage}");
                 Ok(())
             }

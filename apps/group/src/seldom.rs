@@ -23,7 +23,7 @@ impl Seldom {
         let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
         if said.is_none_or(|said| said.elapsed() > self.interval) {
             *said = Some(Instant::now());
-            eprintln!("{line}");
+            crate::log!("{line}");
         }
     }
 }

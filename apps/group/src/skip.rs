@@ -35,7 +35,8 @@ pub(crate) fn advice(data_dir: &Path, entry: EntryId) -> String {
     let program = quoted(&std::env::current_exe().unwrap_or_default());
     let dir = quoted(&std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.into()));
     format!(
-        "If no corrected program is at hand, skip this entry on each replica that stops at it:\n  \
+        "If all replicas panic at this entry with the same message and no fixed binary is \
+         available, skip it on each of them. This discards the entry's writes:\n  \
          {program} skip --data-dir {dir} {entry}"
     )
 }

@@ -102,6 +102,7 @@ impl Connection {
         let client = self.client;
         Ok(match request {
             Request::Put(order, body) => {
+                self.service.disk.admit()?;
                 let tube = self.change(|tubes| {
                     tubes.is_producer = true;
                     tubes.used.clone()

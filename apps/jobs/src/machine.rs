@@ -5,8 +5,9 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use apps_group::Restorable;
+use apps_group::{DiskSpace, Restorable};
 use bytes::Bytes;
+use little_raft::state_machine::Question;
 use little_raft::{Entry, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -77,6 +78,8 @@ pub struct News {
 pub struct Machine {
     /// The jobs.
     pub jobs: Jobs,
+    /// Answers the other replicas' queries about disk space.
+    pub disk: DiskSpace,
     digest: u64,
     news: watch::Sender<News>,
     snapshots: Arc<Sizes>,
@@ -155,6 +158,10 @@ impl StateMachine for Machine {
         self.snapshots.add(bytes.len());
         self.publish();
         Ok(())
+    }
+
+    fn answer(&self, question: &Question) -> Bytes {
+        self.disk.answer(question)
     }
 
     fn digest(&self) -> Option<u64> {

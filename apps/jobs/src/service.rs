@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use apps_group::{Archiving, ReplicaOptions, Restorable, patiently};
+use apps_group::{Archiving, DiskFull, DiskSpace, ReplicaOptions, Restorable, patiently};
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError};
 use thiserror::Error;
@@ -24,6 +24,8 @@ pub struct Service {
     pub replica: Replica<Machine>,
     /// Its archive.
     pub archiving: Archiving<Machine>,
+    /// Decides whether there is space for new jobs.
+    pub disk: DiskSpace,
     /// Tells when there may be jobs.
     pub news: watch::Receiver<News>,
     /// Who waits for a job.
@@ -44,6 +46,9 @@ pub enum Failure {
     /// A change has no known outcome.
     #[error(transparent)]
     Change(#[from] ProposeError),
+    /// There is no space for a new job.
+    #[error(transparent)]
+    DiskFull(#[from] DiskFull),
     /// A read failed.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -53,7 +58,7 @@ impl Failure {
     /// Returns the answer of the protocol.
     pub fn answer(&self) -> &'static str {
         match self {
-            Self::Change(ProposeError::DiskFull) => "OUT_OF_MEMORY",
+            Self::DiskFull(_) | Self::Change(ProposeError::DiskFull) => "OUT_OF_MEMORY",
             _ => "INTERNAL_ERROR",
         }
     }
@@ -68,11 +73,14 @@ impl Service {
         options: &ReplicaOptions,
         job_bytes_max: usize,
     ) -> Result<Arc<Self>, Box<dyn Error>> {
-        let machine = Machine::default();
+        let space = DiskSpace::monitor(&options.data_dir)?;
+        let mut machine = Machine::default();
+        machine.disk = space.clone();
         let news = machine.news();
         let (replica, archiving) = options.start_with(Machine::GROUP, machine, |replica| {
             disk::set(replica, options)
         })?;
+        space.attach(&replica);
         let first = Client {
             replica: options.id,
             connection: replica.time(),
@@ -80,6 +88,7 @@ impl Service {
         let service = Arc::new(Self {
             replica,
             archiving,
+            disk: space,
             news,
             line: Line::default(),
             clients: Clients::new(first),
@@ -92,7 +101,6 @@ impl Service {
         let started = Arc::clone(&service);
         tokio::spawn(async move {
             while started.propose(Command::Start { first }).await.is_err() {
-                // A full disk refuses it at once.
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         });
@@ -109,8 +117,7 @@ impl Service {
     /// # Errors
     /// If the outcome is not known.
     pub async fn propose(&self, command: Command) -> Result<Option<u64>, Failure> {
-        let proposed = self.replica.propose_with(command.to_bytes(), patiently());
-        Ok(proposed.await?.response)
+        Ok(apps_group::propose(&self.replica, command.to_bytes(), patiently()).await?)
     }
 
     /// Looks at the newest jobs.

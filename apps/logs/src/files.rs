@@ -162,8 +162,9 @@ impl Files {
 
     fn create(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let file = self.disk.create(path)?;
-        file.write_at(bytes, 0)?;
-        file.sync_data()
+        let written = file.write_at(bytes, 0).and_then(|()| file.sync_data());
+        // A partial file only takes space. If it cannot be removed, the next start removes it.
+        written.inspect_err(|_| drop(self.disk.remove(path)))
     }
 
     /// Gets ready for the state of another replica. Returns the files of the old one, which are needed until the next

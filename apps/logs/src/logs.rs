@@ -205,14 +205,18 @@ impl Logs {
         self.chunks.insert(self.last_chunk, chunk);
     }
 
-    fn remove_old(&mut self, now: Time, keep: Keep) {
-        while let Some((number, chunk)) = self.chunks.get_min() {
+    /// Returns the oldest chunk and its number, if retention removes it.
+    pub fn expired(&self, now: Time, keep: Keep) -> Option<&(u64, Chunk)> {
+        self.chunks.get_min().filter(|(_, chunk)| {
             let is_old = chunk.times.1.saturating_add(keep.age) < now;
             let are_too_many = self.bytes > keep.bytes || self.stream_bytes > STREAM_BYTES_MAX;
             // The newest one stays, however small the limit is.
-            if !is_old && (!are_too_many || self.chunks.len() == 1) {
-                return;
-            }
+            is_old || are_too_many && self.chunks.len() > 1
+        })
+    }
+
+    fn remove_old(&mut self, now: Time, keep: Keep) {
+        while let Some((number, chunk)) = self.expired(now, keep) {
             let (number, chunk) = (*number, chunk.clone());
             self.chunks.remove(&number);
             self.lines -= chunk.lines;

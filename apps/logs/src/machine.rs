@@ -3,7 +3,9 @@
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use little_raft::state_machine::LibraryState;
+use apps_group::DiskSpace;
+use bytes::Bytes;
+use little_raft::state_machine::{LibraryState, Question};
 use little_raft::{Entry, Position, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
@@ -40,7 +42,11 @@ impl Push {
 pub struct Machine {
     /// The lines.
     pub logs: Logs,
+    /// Answers the other replicas' queries about disk space.
+    pub disk: DiskSpace,
     files: Files,
+    /// Whether a command has removed lines without adding any. Only a save frees their space.
+    has_shrunk: bool,
     saved: (Position, LibraryState),
     /// The files of the state before the one that was restored, if that is not saved yet.
     replaced: Option<Vec<Arc<ChunkFile>>>,
@@ -57,7 +63,9 @@ impl Machine {
         });
         Self {
             logs: state.map(|state| state.logs).unwrap_or_default(),
+            disk: DiskSpace::default(),
             files,
+            has_shrunk: false,
             saved: saved.unwrap_or_default(),
             replaced: None,
             news: broadcast::Sender::new(NEWS),
@@ -80,10 +88,12 @@ impl StateMachine for Machine {
         let Ok(push) = postcard::from_bytes::<Push>(entry.command) else {
             return 0;
         };
+        let size = self.logs.size();
         let batches = push.batches.into_iter();
         let added: Arc<[Line]> = batches
             .flat_map(|batch| self.logs.push(now, batch, push.keep))
             .collect();
+        self.has_shrunk |= added.is_empty() && self.logs.size() < size;
         if !added.is_empty() {
             // Perhaps nobody follows.
             let _ = self.news.send(Arc::clone(&added));
@@ -101,6 +111,7 @@ impl StateMachine for Machine {
         }
         let is_due = upto.index >= self.saved.0.index + SAVE_EVERY
             || self.files.unsaved() >= SAVE_EVERY_CHUNKS
+            || self.has_shrunk
             || self.replaced.is_some();
         if !is_due {
             return Ok(());
@@ -108,6 +119,7 @@ impl StateMachine for Machine {
         let position = (upto.index, upto.term);
         self.files.save(position, &library.0, &self.logs)?;
         self.saved = (upto, library.clone());
+        self.has_shrunk = false;
         let replaced = self.replaced.take().into_iter().flatten();
         replaced.for_each(|file| file.remove());
         Ok(())
@@ -125,9 +137,15 @@ impl StateMachine for Machine {
         let mut logs: Logs = postcard::from_bytes(&read(snapshot)?).map_err(io::Error::other)?;
         let old = self.files.begin_anew();
         self.replaced.get_or_insert_default().extend(old);
-        logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))?;
+        logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))
+            // The files of a failed attempt would take the space that the next one needs.
+            .inspect_err(|_| self.files.begin_anew().iter().for_each(|it| it.remove()))?;
         self.logs = logs;
         Ok(())
+    }
+
+    fn answer(&self, question: &Question) -> Bytes {
+        self.disk.answer(question)
     }
 
     fn digest(&self) -> Option<u64> {

@@ -45,6 +45,7 @@ pub async fn serve(
             .collect();
         if !batches.is_empty() {
             // Without an acknowledgement, the sender connects again and repeats them.
+            service.disk.admit().map_err(io::Error::other)?;
             let pushed = service.push(service.command(batches)).await;
             pushed.map_err(io::Error::other)?;
         }

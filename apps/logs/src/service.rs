@@ -4,9 +4,11 @@ use std::error::Error;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
-use apps_group::{Archiving, ReplicaOptions, Restorable, Started, patiently};
-use little_raft::error::{ProposeError, ReadError};
+use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, Started, patiently};
+use little_raft::error::{ProposeError, ReadError, StartError};
 use little_raft::{Replica, Status};
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
@@ -28,6 +30,8 @@ pub const LINES: &str = "lines";
 const READERS_MAX: usize = 4;
 /// The number of small requests that are decoded at a time.
 const DECODERS_MAX: usize = 16;
+/// The time between two attempts to start, or to expire lines, while the disk is full.
+const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What all connections share.
 pub struct Service {
@@ -35,6 +39,8 @@ pub struct Service {
     pub replica: Replica<Machine>,
     /// Its archive.
     pub archiving: Archiving<Machine>,
+    /// Decides whether there is space for new lines.
+    pub disk: DiskSpace,
     /// Tells of new lines.
     pub news: broadcast::Sender<Arc<[Line]>>,
     /// The memory for messages that are under way.
@@ -59,12 +65,47 @@ impl Service {
     /// # Errors
     /// If it can't start.
     pub fn start(options: &ReplicaOptions, keep: Keep) -> Result<Arc<Self>, Box<dyn Error>> {
+        let disk = DiskSpace::monitor(&options.data_dir)?;
+        let service = loop {
+            match Self::try_start(options, keep, &disk) {
+                // A snapshot that was received before the restart must be restored first.
+                Err(error) if error.downcast_ref().is_some_and(is_disk_full) => {
+                    apps_group::log!("startup is waiting for disk space: {error}");
+                    thread::sleep(FULL_DISK_INTERVAL);
+                }
+                started => break started?,
+            }
+        };
+        disk.attach(&service.replica);
+        tokio::spawn(Arc::clone(&service).expire_while_full());
+        Ok(service)
+    }
+
+    fn try_start(
+        options: &ReplicaOptions,
+        keep: Keep,
+        disk: &DiskSpace,
+    ) -> Result<Arc<Self>, Box<dyn Error>> {
         let open = || Files::open_real(options.data_dir.join(LINES));
         let is_damage = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
         let files = options.open_or_repair(&[LINES], open, is_damage)?;
-        Self::with(Machine::new(files), keep, |machine| {
+        let mut machine = Machine::new(files);
+        machine.disk = disk.clone();
+        Self::with(machine, keep, |machine| {
             options.start(Machine::GROUP, machine)
         })
+    }
+
+    /// Applies retention while new lines are rejected, because it only runs as part of a push.
+    async fn expire_while_full(self: Arc<Self>) {
+        while self.replica.stopped().is_none() {
+            tokio::time::sleep(FULL_DISK_INTERVAL).await;
+            let has_expired = |logs: Logs| logs.expired(self.time(), self.keep).is_some();
+            if self.disk.is_full() && self.own_logs().await.is_ok_and(has_expired) {
+                // The next round repeats a failed attempt.
+                let _ = self.push(self.command(vec![Batch::default()])).await;
+            }
+        }
     }
 
     /// Shares the replica that `start` starts.
@@ -76,11 +117,12 @@ impl Service {
         keep: Keep,
         start: impl FnOnce(Machine) -> Result<Started<Machine>, E>,
     ) -> Result<Arc<Self>, E> {
-        let news = machine.news();
+        let (news, disk) = (machine.news(), machine.disk.clone());
         let (replica, archiving) = start(machine)?;
         Ok(Arc::new(Self {
             replica,
             archiving,
+            disk,
             news,
             memory: MemoryBudget::new(),
             keep,
@@ -185,6 +227,11 @@ async fn on_thread<T: Send + 'static>(
         let _ = answer.send(result);
     });
     answered.await.map_err(Refused::unavailable)?
+}
+
+fn is_disk_full(error: &StartError) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(error, StartError::Machine(it) if matches!(it.kind(), StorageFull | QuotaExceeded))
 }
 
 /// Names a content.

@@ -23,6 +23,7 @@ pub async fn store(
     mut permit: MemoryPermit,
     parse: impl FnOnce(&[u8]) -> Result<Streams, Refused> + Send + 'static,
 ) -> Result<Option<Refusal>, Refused> {
+    service.disk.admit().map_err(Refused::unavailable)?;
     let (bytes, own) = (body.len(), Arc::clone(service));
     let prepared = service.decode(bytes, move || prepare(&own, &tenant, parse(&body)?));
     let (command, refusal) = prepared.await?;

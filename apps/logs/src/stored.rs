@@ -170,6 +170,22 @@ fn another_replica_gets_the_files() {
 }
 
 #[test]
+fn failed_restore_removes_its_files() {
+    let mut machine = open(&SimDisk::default());
+    (1..4).for_each(|index| push(&mut machine, index, 10_000));
+    let mut bytes = Vec::new();
+    machine.snapshot().unwrap().write_to(&mut bytes).unwrap();
+
+    let disk = SimDisk::default();
+    let mut other = open(&disk);
+    push(&mut other, 1, 10_000);
+    commit(&mut other, 1);
+    let before = chunks(&disk);
+    assert!(other.restore(&mut &bytes[..bytes.len() - 1]).is_err());
+    assert_eq!(chunks(&disk), before);
+}
+
+#[test]
 fn lines_in_files_are_recognised_after_a_restart_and_from_a_snapshot() {
     let disk = SimDisk::default();
     let mut machine = open(&disk);

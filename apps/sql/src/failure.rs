@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use apps_group::DiskFull;
 use little_raft::error::ProposeError;
 use rusqlite::ErrorCode;
 use rusqlite::ffi::SQLITE_CONSTRAINT_DATATYPE;
@@ -104,6 +105,12 @@ impl From<ProposeError> for Failure {
             ProposeError::TooLarge { .. } => Self::new("SQLITE_TOOBIG", error.to_string()),
             _ => Self::no_leader(error),
         }
+    }
+}
+
+impl From<DiskFull> for Failure {
+    fn from(error: DiskFull) -> Self {
+        Self::new("SQLITE_FULL", error.to_string())
     }
 }
 

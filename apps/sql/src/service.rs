@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use apps_group::{Archiving, ReplicaOptions, Restorable, patiently};
+use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, patiently};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::status::StatusWatch;
 use little_raft::{Replica, ReplicaId};
@@ -38,6 +38,8 @@ pub struct Service {
     pub replica: Replica<Machine>,
     /// Its archive.
     pub archiving: Archiving<Machine>,
+    /// Decides whether there is space for new data.
+    pub disk: DiskSpace,
     /// Its state.
     pub state: Arc<Shared>,
     /// The present term and its leader.
@@ -58,10 +60,13 @@ impl Service {
     /// # Errors
     /// If it can't start.
     pub fn start(options: &ReplicaOptions) -> Result<Arc<Self>, Box<dyn Error>> {
+        let disk = DiskSpace::monitor(&options.data_dir)?;
         let open = || Machine::open(&options.data_dir);
-        let machine = options.open_or_repair(&STATE, open, PagesError::is_damage)?;
+        let mut machine = options.open_or_repair(&STATE, open, PagesError::is_damage)?;
+        machine.disk = disk.clone();
         let state = Arc::clone(&machine.shared);
         let (replica, archiving) = options.start(Machine::GROUP, machine)?;
+        disk.attach(&replica);
         state.databases.look_after()?;
         let (sender, leadership) = watch::channel(None);
         tokio::spawn(follow_leadership(replica.watch_status(), sender));
@@ -70,6 +75,7 @@ impl Service {
         Ok(Arc::new(Self {
             replica,
             archiving,
+            disk,
             state,
             leadership,
             commits: AtomicU64::default(),
@@ -191,6 +197,9 @@ impl Service {
     /// # Errors
     /// If it is refused, or the outcome is not known.
     pub fn carry_out(&self, command: &Command, term: Option<u64>) -> Result<(), Failure> {
+        if matches!(command.action, Action::Create(..) | Action::Fork(..)) {
+            self.disk.admit()?;
+        }
         match self.propose(command, term)? {
             Outcome::Made => Ok(()),
             Outcome::Conflict => {
@@ -210,8 +219,8 @@ impl Service {
 
     fn propose(&self, command: &Command, term: Option<u64>) -> Result<Outcome, ProposeError> {
         let options = term.map_or(patiently(), |term| patiently().in_term(term));
-        let proposed = self.replica.propose_with(command.to_bytes(), options);
-        Ok(proposed.wait()?.response)
+        let proposed = apps_group::propose(&self.replica, command.to_bytes(), options);
+        self.runtime.block_on(proposed)
     }
 }
 

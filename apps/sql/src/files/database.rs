@@ -184,7 +184,7 @@ impl Database {
     /// Replaces some pages. `pages` is called more than once, and must give the same each time. Damage is no error here.
     ///
     /// # Errors
-    /// Those of the disk. This replica must stop then.
+    /// Those of the disk. The call can then be repeated.
     pub fn change<I>(
         self: &Arc<Self>,
         pages: impl Fn() -> I,
@@ -291,9 +291,12 @@ impl Database {
         self.open().and_then(View::open)
     }
 
-    /// Gives `target` the state that the log has for this database. If this file is damaged or ahead of the log, or the disk fails, the
+    /// Gives `target` the state that the log has for this database. If this file is damaged or ahead of the log, the
     /// target is fetched from another replica like a damaged database.
-    pub fn fork(self: &Arc<Self>, target: &Arc<Self>) {
+    ///
+    /// # Errors
+    /// Those of the disk. The call must then be repeated before this database changes.
+    pub fn fork(self: &Arc<Self>, target: &Arc<Self>) -> Result<(), PagesError> {
         let stamp = self.expected();
         if stamp.index > 0 {
             self.pin_reservations();
@@ -302,11 +305,15 @@ impl Database {
         if stamp.index > 0 && !target.stored().path.exists() {
             let copied = self.copy_at(stamp).and_then(|new| target.install(new));
             if let Err(error) = copied {
+                if !error.is_damage() && !matches!(error, PagesError::Overtaken) {
+                    return Err(error);
+                }
                 let text = format!("it could not be copied here: {error}");
                 drop(target.stored().watch::<()>(Err(PagesError::Damaged(text))));
             }
         }
         target.expect(stamp);
+        Ok(())
     }
 
     fn copy_at(self: &Arc<Self>, stamp: Stamp) -> Result<NewFile, PagesError> {

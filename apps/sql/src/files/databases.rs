@@ -114,7 +114,7 @@ impl Databases {
                 continue;
             };
             if let Err(error) = verify(&database) {
-                eprintln!("the database {} can't be read: {error}", database.name);
+                apps_group::log!("the database {} can't be read: {error}", database.name);
             }
             drop(database);
             thread::sleep(begun.elapsed() * PAUSE_FACTOR);

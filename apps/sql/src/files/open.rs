@@ -156,7 +156,7 @@ impl OpenFile {
     /// Replaces some pages, unless the file has this change already. `pages` is called twice, and must give the same each time.
     ///
     /// # Errors
-    /// Damage, if the pages don't lead to the stamp's checksum. After any other error, this replica must stop.
+    /// Damage, if the pages don't lead to the stamp's checksum. After any other error, the call can be repeated.
     pub fn change<I>(&self, pages: impl Fn() -> I, stamp: Stamp) -> Result<(), PagesError>
     where
         I: Iterator<Item = Result<Page, PagesError>>,

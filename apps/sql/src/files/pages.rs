@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 
 use bytes::Bytes;
-use rusqlite::ffi::{SQLITE_IOERR_CORRUPTFS, SQLITE_IOERR_READ};
+use rusqlite::ffi::{SQLITE_IOERR_CORRUPTFS, SQLITE_IOERR_SHMSIZE};
 use rusqlite::{Connection, OpenFlags, OptionalExtension, params};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -61,16 +61,34 @@ impl PagesError {
         Self::Damaged(finding.to_owned())
     }
 
-    /// Whether the database is not what was written. A full disk is no damage.
+    /// Whether the database is not what was written. A full disk or a failed system call is not
+    /// corruption, with the exception of `EIO` on a read, which SQLite itself reports as corruption.
     pub fn is_damage(&self) -> bool {
         use rusqlite::ErrorCode::{DatabaseCorrupt, NotADatabase};
         match self {
             Self::Sqlite(error) => error.sqlite_error().is_some_and(|error| {
-                let unreadable = [SQLITE_IOERR_READ, SQLITE_IOERR_CORRUPTFS];
                 matches!(error.code, DatabaseCorrupt | NotADatabase)
-                    || unreadable.contains(&error.extended_code.get())
+                    || error.extended_code.get() == SQLITE_IOERR_CORRUPTFS
             }),
             other => matches!(other, Self::Damaged(_)),
+        }
+    }
+}
+
+/// Only corruption becomes [`io::ErrorKind::InvalidData`].
+impl From<PagesError> for io::Error {
+    fn from(error: PagesError) -> Self {
+        let is_full = |error: &rusqlite::ffi::Error| {
+            error.code == rusqlite::ErrorCode::DiskFull
+                || error.extended_code.get() == SQLITE_IOERR_SHMSIZE
+        };
+        match error {
+            PagesError::File(error) => error,
+            error if error.is_damage() => Self::new(io::ErrorKind::InvalidData, error),
+            PagesError::Sqlite(error) if error.sqlite_error().is_some_and(is_full) => {
+                Self::new(io::ErrorKind::StorageFull, error)
+            }
+            error => Self::other(error),
         }
     }
 }

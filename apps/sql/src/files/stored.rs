@@ -93,7 +93,7 @@ impl StoredFile {
             other => return other,
         };
         if self.damage.set(finding.clone()).is_ok() {
-            eprintln!("the database {} is damaged: {finding}", self.name.database);
+            apps_group::log!("the database {} is damaged: {finding}", self.name.database);
             self.on_damage.notify_one();
         }
         Err(PagesError::Damaged(finding))
@@ -109,7 +109,7 @@ impl StoredFile {
         for path in ["-wal", "-shm", ""].map(|suffix| beside(&self.path, suffix)) {
             match fs::remove_file(&path) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
-                    eprintln!("{} can't be removed: {error}", path.display());
+                    apps_group::log!("{} can't be removed: {error}", path.display());
                 }
                 _ => {}
             }

@@ -92,8 +92,10 @@ async fn attempt(
     is_stale: bool,
 ) -> Result<Bytes, Failure> {
     let way = call.requests.way();
+    // On a full disk, a session runs the deletions and rejects all other writes.
     if way == Way::Writer
         && !is_stale
+        && site.service.disk.admit().is_ok()
         && let Some(answer) = writer::write(&site.service, database, Arc::clone(call)).await?
     {
         return Ok(answer);

@@ -113,7 +113,7 @@ async fn repair(site: &Arc<Site>, database: &Arc<Database>) -> bool {
         });
         match outcome.await.unwrap_or_else(|panic| Err(panic.into())) {
             Ok(()) => {
-                eprintln!("the database {name} is whole again, from replica {other}");
+                apps_group::log!("the database {name} is whole again, from replica {other}");
                 return true;
             }
             Err(error) => reasons += &format!("; replica {other}: {error}"),

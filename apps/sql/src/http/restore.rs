@@ -104,7 +104,7 @@ fn fetch(service: &Service, name: &str, at: SystemTime) -> Result<PastDatabase, 
         let text = "the leader's disk has no room to replay all databases; use `sql export` on another machine, and upload its file";
         return Err(Failure::new("SQLITE_FULL", text));
     }
-    eprintln!("the archive is replayed to {} for {name}", time::Utc(at));
+    apps_group::log!("the archive is replayed to {} for {name}", time::Utc(at));
     let past = PastDatabase::fetch(&archive, name, Moment::At(at), directory)?;
     check_room(past.record.bytes(), None, directory)?;
     Ok(past)

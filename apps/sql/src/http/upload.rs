@@ -34,6 +34,7 @@ pub fn replace(
     file: NamedTempFile,
     caller: Caller,
 ) -> Result<(), Failure> {
+    service.disk.admit()?;
     let directory = service.state.databases.directory();
     let (file, count) = with_our_pages(file, directory, caller.clone())?;
     if count > service.record(database)?.settings.count_max() {

@@ -8,6 +8,7 @@ mod export;
 #[cfg(test)]
 mod tests;
 
+use std::io::ErrorKind::InvalidData;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::time::SystemTime;
@@ -71,13 +72,19 @@ impl Restorable for Machine {
         Self::open(dir).map_err(io::Error::other)
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> io::Result<()> {
         let all = lock(&self.shared.catalog).databases.clone();
-        let damage = all
-            .iter()
-            .filter_map(|(name, it)| check(self, name, it).err());
-        let damage = Vec::from_iter(damage).join(", and ");
-        damage.is_empty().then_some(()).ok_or(damage)
+        let mut damage = Vec::new();
+        for (name, record) in &all {
+            match check(self, name, record) {
+                Err(error) if error.kind() == InvalidData => damage.push(error.to_string()),
+                checked => checked?,
+            }
+        }
+        match damage.is_empty() {
+            true => Ok(()),
+            false => Err(io::Error::new(InvalidData, damage.join(", and "))),
+        }
     }
 }
 
@@ -94,9 +101,14 @@ fn find(machine: &Machine, name: &str) -> Option<Record> {
     lock(&machine.shared.catalog).databases.get(name).copied()
 }
 
-fn check(machine: &Machine, name: &str, record: &Record) -> Result<(), String> {
-    let damaged = |error| format!("the database `{name}` is damaged ({error})");
-    view(machine, name, record).map(drop).map_err(damaged)
+fn check(machine: &Machine, name: &str, record: &Record) -> io::Result<()> {
+    match view(machine, name, record) {
+        Err(error) if error.is_damage() => {
+            let text = format!("the database `{name}` is damaged ({error})");
+            Err(io::Error::new(InvalidData, text))
+        }
+        result => Ok(result.map(drop)?),
+    }
 }
 
 /// Opens a database whose pages are exactly those that the catalog names.

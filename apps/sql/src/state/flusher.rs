@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use little_raft::Position;
 use little_raft::state_machine::LibraryState;
@@ -20,6 +21,9 @@ use crate::files::pages::PagesError;
 use crate::files::turns::lock;
 use crate::state::catalog::Catalog;
 use crate::state::staged::Progress;
+
+/// The time between two attempts to write the catalog to a full disk.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The content of the catalog's file: the place in the log where a restart begins, and the state there.
 #[derive(Default, Serialize, Deserialize)]
@@ -141,15 +145,29 @@ fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &
             return;
         };
         match flush(&job, folder, databases) {
-            Ok(()) => lock(shared).durable = job.0.durable(),
+            Ok(true) => lock(shared).durable = job.0.durable(),
+            Ok(false) => {
+                let is_open = |it: &mut Shared| !it.is_closed;
+                let waited = changed.wait_timeout_while(lock(shared), RETRY_INTERVAL, is_open);
+                let (mut shared, _) = waited.unwrap_or_else(PoisonError::into_inner);
+                if !shared.is_closed {
+                    shared.next.get_or_insert(job);
+                }
+            }
             Err(error) => lock(shared).failure = Some(format!("a flush has failed: {error}")),
         }
     }
 }
 
-fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::Result<()> {
+/// Returns `false` if there is no space for the catalog. That is safe to retry, because each attempt
+/// writes a new file, and the log keeps the entries in the meantime.
+fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::Result<bool> {
+    use ErrorKind::{QuotaExceeded, StorageFull};
     flush_file_system(folder)?;
-    state.write(databases.directory())?;
+    match state.write(databases.directory()) {
+        Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => return Ok(false),
+        written => written?,
+    }
     // Only now no restart can need a deleted database. One with a later id comes with a later entry.
     let kept: HashSet<u64> = state.catalog.databases.values().map(|it| it.id).collect();
     databases.remove(|id| id <= state.position.0 && !kept.contains(&id));
@@ -160,5 +178,5 @@ fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::R
             removed => removed?,
         }
     }
-    Ok(())
+    Ok(true)
 }

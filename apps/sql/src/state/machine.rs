@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use little_raft::state_machine::{LibraryState, Stager};
+use apps_group::DiskSpace;
+use bytes::Bytes;
+use little_raft::state_machine::{LibraryState, Question, Stager};
 use little_raft::{Entry, Position, ReplicaId, StateMachine};
 
 use crate::files::databases::Databases;
@@ -42,6 +44,8 @@ pub struct Shared {
 pub struct Machine {
     /// The parts that clients look at.
     pub shared: Arc<Shared>,
+    /// Answers the other replicas' queries about disk space.
+    pub disk: DiskSpace,
     staged: Staged,
     flusher: Flusher,
     applied: u64,
@@ -78,6 +82,7 @@ impl Machine {
         }
         expect_all(&databases, &flushed.catalog);
         Ok(Self {
+            disk: DiskSpace::default(),
             staged: Staged::open(directory, flushed.staged)?,
             flusher: Flusher::start(Arc::clone(&databases), &flushed)?,
             applied: flushed.position.0,
@@ -92,13 +97,16 @@ impl Machine {
         })
     }
 
+    /// After an error, the same action can be carried out again.
     fn carry_out(&mut self, entry: Entry<'_>, action: Action) -> Result<Outcome, PagesError> {
         let index = entry.position.index;
         Ok(match action {
             Action::Stage(progress, pages) => self.stage(entry.time, progress, &pages)?,
             Action::Change(change) => self.change(index, &change)?,
-            Action::Create(name, settings) => self.add(name, Record::empty(index), settings, None),
-            Action::Fork(source, name, settings) => self.fork(index, source, name, settings),
+            Action::Create(name, settings) => {
+                self.add(name, Record::empty(index), settings, None)?
+            }
+            Action::Fork(source, name, settings) => self.fork(index, source, name, settings)?,
             Action::Configure(name, settings) => self.configure(name, settings),
             Action::Delete(name) => self.delete(name),
             Action::Listen(replica, port) => {
@@ -130,9 +138,9 @@ impl Machine {
         if change.staged != self.staged.progress {
             return Ok(Outcome::Conflict);
         }
-        let outcome = self.replace(index, change, Some(&self.staged));
+        let outcome = self.replace(index, change, Some(&self.staged))?;
         self.forget_staged();
-        outcome
+        Ok(outcome)
     }
 
     /// Replaces the staged pages, and those of the change itself.
@@ -163,9 +171,15 @@ impl Machine {
         Ok(Outcome::Made)
     }
 
-    fn fork(&self, id: u64, source: String, name: String, settings: NewSettings) -> Outcome {
+    fn fork(
+        &self,
+        id: u64,
+        source: String,
+        name: String,
+        settings: NewSettings,
+    ) -> Result<Outcome, PagesError> {
         let Some(mut record) = lock(&self.shared.catalog).databases.get(&source).copied() else {
-            return Outcome::Missing(source);
+            return Ok(Outcome::Missing(source));
         };
         let source = (record.id, source.as_str());
         (record.id, record.settings.token) = (id, None);
@@ -179,21 +193,21 @@ impl Machine {
         mut record: Record,
         settings: NewSettings,
         source: Option<(u64, &str)>,
-    ) -> Outcome {
+    ) -> Result<Outcome, PagesError> {
         if !is_name(&name) {
-            return Outcome::Invalid("the name is invalid");
+            return Ok(Outcome::Invalid("the name is invalid"));
         }
         if lock(&self.shared.catalog).databases.contains_key(&name) {
-            return Outcome::Exists(name);
+            return Ok(Outcome::Exists(name));
         }
         let databases = &self.shared.databases;
         let database = databases.get_or_add(record.id, &name);
         if let Some((id, name)) = source {
-            databases.get_or_add(id, name).fork(&database);
+            databases.get_or_add(id, name).fork(&database)?;
         }
         record.settings = record.settings.with(settings);
         lock(&self.shared.catalog).databases.insert(name, record);
-        Outcome::Made
+        Ok(Outcome::Made)
     }
 
     fn configure(&self, name: String, settings: NewSettings) -> Outcome {
@@ -263,11 +277,15 @@ impl StateMachine for Machine {
     type Response = Outcome;
     type Snapshot = Snapshot;
 
-    fn apply(&mut self, entry: Entry<'_>) -> Outcome {
+    fn apply(&mut self, _: Entry<'_>) -> Outcome {
+        unreachable!("the library calls `try_apply`")
+    }
+
+    fn try_apply(&mut self, entry: Entry<'_>) -> io::Result<Outcome> {
         self.applied = entry.position.index;
         self.unflushed.1 += entry.command.len();
         let Some(Command { action, receipts }) = Command::from_bytes(entry.command) else {
-            return Outcome::Invalid("it can't be read");
+            return Ok(Outcome::Invalid("it can't be read"));
         };
         if entry
             .time
@@ -276,13 +294,11 @@ impl StateMachine for Machine {
         {
             self.forget_staged();
         }
-        // The fault is in this replica's disk. The others go on.
-        let failed = |error| panic!("this replica can't change a database: {error}");
-        let outcome = self.carry_out(entry, action).unwrap_or_else(failed);
+        let outcome = self.carry_out(entry, action)?;
         if outcome == Outcome::Made {
             self.shared.receipts.note(receipts);
         }
-        outcome
+        Ok(outcome)
     }
 
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
@@ -331,6 +347,10 @@ impl StateMachine for Machine {
             .values()
             .any(|it| it.stamp.index > self.applied);
         (!is_ahead).then_some(digest)
+    }
+
+    fn answer(&self, question: &Question) -> Bytes {
+        self.disk.answer(question)
     }
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {

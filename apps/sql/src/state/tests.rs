@@ -1,11 +1,12 @@
 //! All replicas have the changes that a client makes at one of them.
 
 use std::fs;
+use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use apps_group::Restorable;
 use little_raft::state_machine::LibraryState;
 use little_raft::{Bytes, Entry, Position, StateMachine};
 use rusqlite::Connection;
@@ -53,10 +54,18 @@ impl Replica {
     pub fn apply_bytes(&mut self, command: Vec<u8>) -> bool {
         self.index += 1;
         let (position, bytes) = (Position::new(self.index, 1), Bytes::from(command));
-        let is_made = self.machine.apply(Entry::new(position, 0, &bytes)) == Outcome::Made;
+        let outcome = self.machine.try_apply(Entry::new(position, 0, &bytes));
+        let is_made = outcome.expect("it is applied") == Outcome::Made;
         let committed = self.machine.commit(position, &LibraryState::default());
         committed.expect("it is written");
         is_made
+    }
+
+    /// Returns the error of an action that must fail as the next entry.
+    fn apply_error(&mut self, action: &Action) -> io::Error {
+        let command = Command::from(action.clone()).to_bytes().into();
+        let entry = Entry::new(Position::new(self.index + 1, 1), 0, &command);
+        self.machine.try_apply(entry).expect_err("it fails")
     }
 
     pub fn database(&self, name: &str) -> Arc<Database> {
@@ -445,7 +454,63 @@ fn a_replica_with_damaged_staged_pages_stops_instead_of_refusing() {
     let mut bytes = fs::read(&path).expect("it is there");
     bytes[5_000] ^= 1;
     fs::write(path, bytes).expect("it is written");
-    assert!(catch_unwind(AssertUnwindSafe(|| replica.apply(&last))).is_err());
+    let error = replica.apply_error(&last);
+    assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+}
+
+#[test]
+fn staged_change_can_be_retried_after_an_io_error() {
+    let mut replica = Replica::new();
+    let [first, last] = staged(replica.write("CREATE TABLE a (x)"));
+    // A directory in place of a file makes the system calls fail.
+    let path = replica.dir.path().join("staged-0000000000000001");
+    fs::create_dir(&path).unwrap();
+    assert_eq!(
+        replica.apply_error(&first).kind(),
+        io::ErrorKind::IsADirectory
+    );
+    fs::remove_dir(&path).unwrap();
+    assert!(replica.apply(&first));
+
+    let database = replica.database(DEFAULT);
+    while !database.close_if_idle() {}
+    let (path, moved) = (replica.path(DEFAULT), replica.dir.path().join("moved"));
+    fs::rename(&path, &moved).unwrap();
+    fs::create_dir(&path).unwrap();
+    assert_eq!(
+        replica.apply_error(&last).kind(),
+        io::ErrorKind::IsADirectory
+    );
+    // The check of a replayed archive must not report corruption either.
+    let error = replica.machine.check().unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::IsADirectory);
+    fs::remove_dir(&path).unwrap();
+    fs::rename(&moved, &path).unwrap();
+    assert!(replica.apply(&last));
+    assert_eq!(replica.dump(), ["a: []"]);
+}
+
+#[test]
+fn failed_read_is_not_corruption() {
+    let error = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_IOERR_READ);
+    assert!(!PagesError::from(rusqlite::Error::SqliteFailure(error, None)).is_damage());
+}
+
+#[test]
+fn fork_can_be_retried_after_an_io_error() {
+    let mut replica = Replica::new();
+    let change = small(replica.write("CREATE TABLE a (x)"));
+    assert!(replica.apply(&change));
+    let fork = Action::Fork(DEFAULT.into(), "copy".into(), Default::default());
+    let path = replica.dir.path().join("databases/copy.2.1.sqlite");
+    fs::create_dir(&path).unwrap();
+    assert_eq!(
+        replica.apply_error(&fork).kind(),
+        io::ErrorKind::IsADirectory
+    );
+    fs::remove_dir(&path).unwrap();
+    assert!(replica.apply(&fork));
+    assert_eq!(replica.file("copy").stamp(), replica.file(DEFAULT).stamp());
 }
 
 #[test]

@@ -14,6 +14,7 @@ use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::{Caller, Client, Kind, Prepared, has_snapshot, set_read_only};
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::pool::Role;
+use crate::statements::words::is_deletion;
 
 /// A client's connection, and its transaction.
 pub struct Session {
@@ -192,9 +193,22 @@ impl Session {
 
     /// Carries out a statement, and says why if it fails.
     fn run<T: Default>(&mut self, prepared: Prepared<'_>, run: Run<'_, T>) -> Result<T, Failure> {
+        self.admit(&prepared)?;
         let result = self.carry_out(prepared, run);
         let failure = |failure| self.client.watched.explain(failure).suspect(&self.file);
         result.map_err(failure)
+    }
+
+    /// Rejects all writes except deletions while the disk is full.
+    fn admit(&self, prepared: &Prepared<'_>) -> Result<(), Failure> {
+        if !prepared.seen.writes || prepared.seen.kind != Kind::Plain {
+            return Ok(());
+        }
+        let sql = || prepared.statement.expanded_sql().unwrap_or_default();
+        match self.service.disk.admit() {
+            Err(full) if !is_deletion(&sql()) => Err(full.into()),
+            _ => Ok(()),
+        }
     }
 
     fn carry_out<T: Default>(

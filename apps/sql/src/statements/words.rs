@@ -45,6 +45,12 @@ impl Verb {
     }
 }
 
+/// Returns whether a statement begins with `DELETE` or `DROP`.
+pub fn is_deletion(sql: &str) -> bool {
+    let first = words(without_leading_comments(sql)).next();
+    first.is_some_and(|word| is_one_of(word, &["DELETE", "DROP"]))
+}
+
 /// Returns whether this is libSQL's `BEGIN TRANSACTION READONLY`, which SQLite doesn't know.
 pub fn is_read_only_begin(sql: &str) -> bool {
     let words = sql

@@ -1,0 +1,165 @@
+//! Keeps a replica running on a full disk.
+//!
+//! A replica rejects new data while its own disk is full, or while no majority has space. Reads,
+//! deletions and restarts continue, using the space that a reserve file releases.
+
+mod cluster;
+mod reserve;
+
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use bytes::Bytes;
+use little_raft::error::ProposeError;
+use little_raft::status::StatusWatch;
+use little_raft::{ProposeOptions, Replica, StateMachine};
+use thiserror::Error;
+
+use self::cluster::Reports;
+use self::reserve::Reserve;
+use crate::Seldom;
+
+/// The time between two checks of the disk.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The time that a proposal waits for the reserve to release space to the log.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+static RESERVE_ERRORS: Seldom = Seldom::every(Duration::from_secs(24 * 60 * 60));
+
+/// New data was rejected, and nothing was changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("disk is full: new data is rejected until space is available")]
+pub struct DiskFull;
+
+/// Tracks whether the cluster has space for new data. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub struct DiskSpace(Arc<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    is_disk_full: AtomicBool,
+    /// Whether an I/O error has paused applying.
+    is_paused: AtomicBool,
+    /// Whether no majority has space, according to the leader.
+    is_cluster_full: AtomicBool,
+    /// Whether new data was admitted since the last leader query.
+    has_new_data: AtomicBool,
+    /// The reserve grows only once the replica has started and owns the data directory.
+    has_started: AtomicBool,
+    reports: Mutex<Reports>,
+}
+
+impl DiskSpace {
+    /// Monitors the disk of `data_dir` until the last clone is dropped. Call this before opening
+    /// any files, because startup may need space from the reserve.
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub fn monitor(data_dir: &Path) -> io::Result<Self> {
+        let (space, reserve) = (Self::default(), Reserve::new(data_dir));
+        space.0.update(&reserve);
+        let state = Arc::downgrade(&space.0);
+        thread::Builder::new().name("disk".into()).spawn(move || {
+            while state.upgrade().map(|it| it.update(&reserve)).is_some() {
+                thread::sleep(INTERVAL);
+            }
+        })?;
+        Ok(space)
+    }
+
+    /// Connects the monitor to the started replica, whose state machine must forward leader queries
+    /// to [`answer`](Self::answer).
+    pub fn attach<M: StateMachine>(&self, replica: &Replica<M>) {
+        self.0.has_started.store(true, Relaxed);
+        tokio::spawn(self.clone().report_pauses(replica.watch_status()));
+        tokio::spawn(self.clone().coordinate(replica.clone()));
+    }
+
+    /// Returns whether new data is being rejected.
+    pub fn is_full(&self) -> bool {
+        self.is_replica_full() || self.0.is_cluster_full.load(Relaxed)
+    }
+
+    /// Admits a request that adds data.
+    ///
+    /// # Errors
+    /// If this replica's disk is full, or no majority has space.
+    pub fn admit(&self) -> Result<(), DiskFull> {
+        self.0.has_new_data.store(true, Relaxed);
+        (!self.is_full()).then_some(()).ok_or(DiskFull)
+    }
+
+    fn is_replica_full(&self) -> bool {
+        self.0.is_disk_full.load(Relaxed) || self.0.is_paused.load(Relaxed)
+    }
+
+    async fn report_pauses(self, mut statuses: StatusWatch) {
+        while let Ok(status) = statuses.next().await {
+            let was_paused = self.0.is_paused.swap(status.apply_error.is_some(), Relaxed);
+            match status.apply_error {
+                Some(error) if !was_paused => crate::log!("{error}"),
+                None if was_paused => crate::log!("applying has resumed"),
+                _ => {}
+            }
+        }
+    }
+}
+
+impl State {
+    fn update(&self, reserve: &Reserve) {
+        match self.try_update(reserve) {
+            // The data directory does not exist before the first start.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                RESERVE_ERRORS.say(format_args!("cannot reserve disk space: {error}"));
+            }
+            _ => {}
+        }
+    }
+
+    fn try_update(&self, reserve: &Reserve) -> io::Result<()> {
+        let (usage, was_full) = (reserve.usage()?, self.is_disk_full.load(Relaxed));
+        let is_full = usage.is_full(was_full);
+        self.is_disk_full.store(is_full, Relaxed);
+        match (was_full, is_full) {
+            (false, true) => crate::log!("{DiskFull}"),
+            (true, false) => crate::log!("disk space is available again"),
+            _ => {}
+        }
+        let target = if self.is_paused.load(Relaxed) {
+            // The operation that has paused applying may need any amount of space.
+            usage.minimum()
+        } else if self.has_started.load(Relaxed) {
+            usage.target()
+        } else {
+            usage.startup_target()
+        };
+        if target != usage.reserved {
+            reserve.resize(target)?;
+        }
+        Ok(())
+    }
+}
+
+/// Proposes a command. If the leader's log is full, it retries briefly while the reserve releases
+/// space.
+///
+/// # Errors
+/// Those of [`Replica::propose_with`].
+pub async fn propose<M: StateMachine>(
+    replica: &Replica<M>,
+    command: impl Into<Bytes>,
+    options: ProposeOptions,
+) -> Result<M::Response, ProposeError> {
+    let (command, start) = (command.into(), Instant::now());
+    loop {
+        match replica.propose_with(command.clone(), options).await {
+            Err(ProposeError::DiskFull) if start.elapsed() < RELEASE_TIMEOUT => {
+                tokio::time::sleep(INTERVAL).await;
+            }
+            result => return Ok(result?.response),
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Shares the state of the disks within the cluster, through leader queries.
+//!
+//! If only a minority has space, new data would use up the reserves that the others need to commit
+//! deletions. The leader therefore collects reports of full disks, and its replies make all
+//! replicas reject new data. An idle cluster with enough space sends no queries.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use little_raft::members::Role;
+use little_raft::state_machine::Question;
+use little_raft::status::Follower;
+use little_raft::{Replica, ReplicaId, StateMachine, Status};
+use tokio::time::{sleep, timeout};
+
+use super::{DiskSpace, INTERVAL};
+
+/// A report expires after this time. A new leader takes as long to collect the reports.
+const REPORT_TTL: Duration = Duration::from_secs(1);
+/// The query of a replica whose disk is full, and the reply if no majority has space.
+const FULL: &[u8] = b"full";
+
+/// The time at which each replica last reported a full disk.
+pub(super) type Reports = HashMap<ReplicaId, Instant>;
+
+impl DiskSpace {
+    /// Answers another replica's query. Call this from [`StateMachine::answer`].
+    pub fn answer(&self, question: &Question) -> Bytes {
+        match question.question == FULL {
+            true => self.reports().insert(question.from, Instant::now()),
+            false => self.reports().remove(&question.from),
+        };
+        encode(self.0.is_cluster_full.load(Relaxed))
+    }
+
+    /// Runs until the replica stops.
+    pub(super) async fn coordinate<M: StateMachine>(self, replica: Replica<M>) {
+        let mut leader_since = None;
+        while replica.stopped().is_none() {
+            let status = replica.status();
+            if status.leader == Some(status.id) {
+                let since = leader_since.get_or_insert_with(Instant::now);
+                if let Some(successor) = self.lead(&status, since.elapsed() >= REPORT_TTL) {
+                    // A failed transfer is retried once the reports have been collected again.
+                    let _ = replica.transfer_leadership(Some(successor)).await;
+                    leader_since = None;
+                }
+            } else {
+                leader_since = None;
+                self.query_leader(&replica).await;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Decides whether the cluster is full. Returns a successor if only a minority that includes
+    /// this leader is full.
+    fn lead(&self, status: &Status, has_all_reports: bool) -> Option<ReplicaId> {
+        let mut reports = self.reports();
+        reports.retain(|_, at| at.elapsed() < REPORT_TTL);
+        let voters = status.members.iter();
+        let voters = voters.filter(|member| member.role == Some(Role::Voter));
+        let voters = Vec::from_iter(voters.map(|member| member.id));
+        let has_space = |it: &&Follower| voters.contains(&it.id) && !reports.contains_key(&it.id);
+        let followers = status.followers.iter().filter(has_space);
+
+        let is_leader_full = self.is_replica_full();
+        let with_space = followers.clone().count() + usize::from(!is_leader_full);
+        let is_full = (is_leader_full || !reports.is_empty()) && 2 * with_space <= voters.len();
+        if is_full || has_all_reports {
+            self.0.is_cluster_full.store(is_full, Relaxed);
+        }
+        let successor = followers.max_by_key(|it| it.durable)?;
+        (is_leader_full && !is_full && has_all_reports).then_some(successor.id)
+    }
+
+    async fn query_leader<M: StateMachine>(&self, replica: &Replica<M>) {
+        if !self.0.has_new_data.swap(false, Relaxed) && !self.is_full() {
+            return;
+        }
+        let reply = replica.ask_leader(encode(self.is_replica_full()));
+        // Without a leader, the last reply stays in effect.
+        if let Ok(Ok(reply)) = timeout(REPORT_TTL, reply).await {
+            self.0.is_cluster_full.store(reply == FULL, Relaxed);
+        }
+    }
+
+    fn reports(&self) -> MutexGuard<'_, Reports> {
+        let reports = self.0.reports.lock();
+        reports.unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn encode(is_full: bool) -> Bytes {
+    Bytes::from_static(if is_full { FULL } else { b"" })
+}

@@ -1,0 +1,146 @@
+//! A file that reserves disk space, and releases it when the disk is full.
+//!
+//! Deletions, elections and restarts need space too, so they must not depend on the last free bytes.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::statvfs;
+
+/// The size of the reserve, which is limited to an eighth of a small disk.
+const RESERVE_BYTES: u64 = 64 << 20;
+/// The reserve shrinks when less than this is free.
+const FREE_BYTES_MIN: u64 = 2 << 20;
+/// The free space after the reserve has shrunk, and the minimum after it has grown.
+const FREE_BYTES_TARGET: u64 = 2 * FREE_BYTES_MIN;
+/// The last part of the reserve is released only at startup, which must write a few small files.
+const RESTART_RESERVE_BYTES: u64 = 1 << 20;
+/// The free space that one startup gets.
+const STARTUP_BYTES: u64 = 128 << 10;
+
+/// The reserve in one data directory.
+pub(super) struct Reserve {
+    dir: PathBuf,
+    path: PathBuf,
+}
+
+/// A measurement of the disk, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Usage {
+    free: u64,
+    /// The current size of the reserve.
+    pub(super) reserved: u64,
+    /// The size of a complete reserve.
+    complete: u64,
+}
+
+impl Reserve {
+    pub(super) fn new(dir: &Path) -> Self {
+        let (dir, path) = (dir.to_owned(), dir.join("reserve"));
+        Self { dir, path }
+    }
+
+    pub(super) fn usage(&self) -> io::Result<Usage> {
+        let disk = statvfs(&self.dir)?;
+        let reserved = match fs::metadata(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            file => file?.len(),
+        };
+        Ok(Usage {
+            free: disk.f_bavail * disk.f_frsize,
+            reserved,
+            complete: RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 8),
+        })
+    }
+
+    pub(super) fn resize(&self, bytes: u64) -> io::Result<()> {
+        let mut options = File::options();
+        options.write(true).create(true).truncate(false);
+        let file = options.mode(0o600).open(&self.path)?;
+        match bytes > file.metadata()?.len() {
+            true => allocate(&file, bytes),
+            false => file.set_len(bytes),
+        }
+    }
+}
+
+impl Usage {
+    /// Returns whether the disk has no room for new data in addition to a complete reserve.
+    pub(super) fn is_full(self, was_full: bool) -> bool {
+        // Two thresholds keep the result from flapping.
+        let margin = match was_full {
+            true => FREE_BYTES_TARGET,
+            false => FREE_BYTES_MIN,
+        };
+        self.free < FREE_BYTES_MIN || self.free + self.reserved < self.complete + margin
+    }
+
+    /// Returns the size that the reserve should have in a running replica.
+    pub(super) fn target(self) -> u64 {
+        let available = (self.free + self.reserved).saturating_sub(FREE_BYTES_TARGET);
+        match available >= self.complete || self.free < FREE_BYTES_MIN {
+            true => available.min(self.complete).max(self.minimum()),
+            false => self.reserved,
+        }
+    }
+
+    /// Returns the size below which a running replica does not shrink the reserve.
+    pub(super) fn minimum(self) -> u64 {
+        self.reserved.min(RESTART_RESERVE_BYTES)
+    }
+
+    /// Returns the size of the reserve that leaves enough space for a startup.
+    pub(super) fn startup_target(self) -> u64 {
+        let missing = STARTUP_BYTES.saturating_sub(self.free);
+        self.target().min(self.reserved.saturating_sub(missing))
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn allocate(file: &File, bytes: u64) -> io::Result<()> {
+    use rustix::fs::{FallocateFlags, fallocate};
+    let allocate = || fallocate(file, FallocateFlags::empty(), 0, bytes);
+    Ok(rustix::io::retry_on_intr(allocate)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn allocate(_: &File, _: u64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn usage(free_mib: u64, reserved_mib: u64) -> Usage {
+        Usage {
+            free: free_mib << 20,
+            reserved: reserved_mib << 20,
+            complete: 64 << 20,
+        }
+    }
+
+    #[test]
+    fn reserve_is_released_in_steps_and_restored_whole() {
+        let target = |free, reserved| usage(free, reserved).target() >> 20;
+        assert_eq!([target(1000, 0), target(2, 64)], [64, 64]);
+        assert_eq!([target(0, 64), target(1, 60), target(0, 3)], [60, 57, 1]);
+        assert_eq!([target(47, 20), target(48, 20)], [20, 64]);
+    }
+
+    #[test]
+    fn startup_uses_the_last_part_and_never_grows_the_reserve() {
+        assert_eq!(usage(0, 1).startup_target(), (1 << 20) - STARTUP_BYTES);
+        assert_eq!(usage(1, 1).startup_target(), 1 << 20);
+        assert_eq!(usage(1000, 0).startup_target(), 0);
+    }
+
+    #[test]
+    fn disk_is_full_until_the_reserve_fits_again() {
+        assert!(!usage(2, 64).is_full(false) && !usage(1000, 0).is_full(false));
+        assert!(usage(1, 64).is_full(false) && usage(50, 0).is_full(false));
+        assert!(usage(47, 20).is_full(true) && !usage(48, 20).is_full(true));
+    }
+}

@@ -1,0 +1,289 @@
+//! Fills the disks of one, two and all three replicas of an app under load.
+//!
+//! Each disk is a tmpfs, so the test is skipped if the user may not mount one.
+
+// Each app uses only a part of this file.
+#![allow(dead_code)]
+
+#[path = "program.rs"]
+pub mod program;
+#[path = "../../../../library/wal/tests/skipped/mod.rs"]
+mod skipped;
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+use self::program::{Program, free_address};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const SMALL_BYTES: usize = 100;
+const LARGE_BYTES: usize = 60_000;
+
+pub type Keys = BTreeSet<u64>;
+/// The result of a request. An error contains the response.
+pub type Response<T> = Result<T, String>;
+
+/// The requests of an app.
+pub struct App {
+    pub binary: &'static str,
+    pub flags: &'static [&'static str],
+    /// Whether its state machine writes to the disk.
+    pub is_durable: bool,
+    /// A part of the response to a write that is rejected for lack of space.
+    pub rejection: &'static str,
+    /// Writes a record with a unique number and a size, and returns its key.
+    pub write: fn(&Program, u64, usize) -> Response<u64>,
+    /// Returns at least those of the keys that exist.
+    pub read: fn(&Program, &Keys) -> Response<Keys>,
+    /// Deletes a key, if the app has such a request.
+    pub delete: Option<fn(&Program, u64) -> Response<()>>,
+}
+
+pub struct Cluster {
+    app: App,
+    members: String,
+    pub replicas: Vec<Program>,
+    pub disks: Vec<Disk>,
+    next_number: AtomicU64,
+    acknowledged: Mutex<Keys>,
+}
+
+impl Cluster {
+    /// Starts three replicas. Returns `None` if the test is skipped.
+    pub fn start(app: App) -> Option<Self> {
+        let members = [1, 2, 3].map(|id| format!("{id}={}", free_address()));
+        let mut cluster = Self {
+            app,
+            members: format!("--members={}", members.join(",")),
+            replicas: Vec::new(),
+            disks: (0..3).map(|_| Disk::mount()).collect::<Option<_>>()?,
+            next_number: AtomicU64::new(1),
+            acknowledged: Mutex::default(),
+        };
+        cluster.replicas = Vec::from_iter((0..3).map(|at| cluster.serve(at, cluster.app.flags)));
+        Some(cluster)
+    }
+
+    /// Runs the scenario. A request to a process that has exited panics.
+    pub fn survive_full_disks(&mut self) {
+        self.exhaust_one_reserve();
+        for count in 1..=3 {
+            self.fill_under_load(count);
+            self.delete_one(count - 1);
+            self.restart(count - 1, self.app.flags);
+            self.verify();
+            self.free_and_resume();
+        }
+    }
+
+    /// Takes all space from one replica, including all that its reserve releases, while the others accept writes.
+    fn exhaust_one_reserve(&mut self) {
+        eventually(|| self.write(0, SMALL_BYTES));
+        self.verify();
+        let disk = &self.disks[0];
+        eventually(|| ensure(disk.reserved_bytes() > 0, "there is no reserve"));
+        eventually(|| {
+            disk.fill();
+            ensure(
+                disk.reserved_bytes() <= 1 << 20,
+                "the reserve is not released",
+            )
+        });
+        disk.fill();
+        for _ in 0..20 {
+            eventually(|| self.write(1, LARGE_BYTES));
+        }
+        if self.app.is_durable {
+            self.await_log(0, "applying is paused");
+        }
+        self.restart(0, self.app.flags);
+        self.free_and_resume();
+    }
+
+    /// Fills the first `count` disks while a client of each replica writes.
+    fn fill_under_load(&self, count: usize) {
+        let is_over = &AtomicBool::new(false);
+        thread::scope(|scope| {
+            let _stop_clients = SetOnDrop(is_over);
+            for at in 0..3 {
+                scope.spawn(move || {
+                    while !is_over.load(SeqCst) {
+                        // Only acknowledged writes matter, and `write` records them.
+                        drop(self.write(at, SMALL_BYTES));
+                        thread::sleep(Duration::from_millis(20));
+                    }
+                });
+            }
+            self.await_writes(10);
+            self.disks[..count].iter().for_each(Disk::fill);
+            if count == 1 {
+                self.await_log(0, "disk is full");
+                self.await_writes(30);
+            } else {
+                (0..3).for_each(|at| self.await_rejection(at));
+            }
+        });
+    }
+
+    fn await_log(&self, at: usize, text: &str) {
+        eventually(|| {
+            ensure(
+                self.replicas[at].log().contains(text),
+                &format!("no `{text}`"),
+            )
+        });
+    }
+
+    fn await_writes(&self, count: usize) {
+        let total = || self.acknowledged.lock().unwrap().len();
+        let goal = total() + count;
+        eventually(|| ensure(total() >= goal, "writes do not succeed"));
+    }
+
+    fn await_rejection(&self, at: usize) {
+        eventually(|| match self.write(at, SMALL_BYTES) {
+            Err(response) if response.contains(self.app.rejection) => Ok(()),
+            other => Err(format!("the write is not rejected: {other:?}")),
+        });
+    }
+
+    fn delete_one(&self, at: usize) {
+        let Some(delete) = self.app.delete else {
+            return;
+        };
+        let key = self.acknowledged.lock().unwrap().pop_last().unwrap();
+        eventually(|| delete(&self.replicas[at], key));
+        eventually(|| {
+            let found = (self.app.read)(&self.replicas[at], &[key].into())?;
+            ensure(!found.contains(&key), "the key still exists")
+        });
+    }
+
+    fn free_and_resume(&self) {
+        self.disks.iter().for_each(Disk::free);
+        for at in 0..3 {
+            let disk = &self.disks[at];
+            eventually(|| ensure(disk.reserved_bytes() == 16 << 20, "no complete reserve"));
+            eventually(|| self.write(at, SMALL_BYTES));
+        }
+        self.verify();
+    }
+
+    /// Checks that each replica returns all acknowledged writes.
+    fn verify(&self) {
+        let expected = self.acknowledged.lock().unwrap().clone();
+        for replica in &self.replicas {
+            eventually(|| {
+                let found = (self.app.read)(replica, &expected)?;
+                let lost = Vec::from_iter(expected.difference(&found));
+                ensure(lost.is_empty(), &format!("lost writes: {lost:?}"))
+            });
+        }
+    }
+
+    fn write(&self, at: usize, bytes: usize) -> Response<()> {
+        let number = self.next_number.fetch_add(1, SeqCst);
+        let key = (self.app.write)(&self.replicas[at], number, bytes)?;
+        let is_new = self.acknowledged.lock().unwrap().insert(key);
+        assert!(is_new, "key {key} was assigned twice");
+        Ok(())
+    }
+
+    /// Ends a process without an orderly shutdown, and starts it again.
+    pub fn restart(&mut self, at: usize, flags: &[&str]) {
+        let log = self.replicas.remove(at).log();
+        for word in ["has stopped", "panicked", "skip", "damaged"] {
+            assert!(!log.contains(word), "{log}");
+        }
+        self.replicas.insert(at, self.serve(at, flags));
+        self.await_log(at, "has started");
+    }
+
+    fn serve(&self, at: usize, flags: &[&str]) -> Program {
+        let mut command = Command::new(self.app.binary);
+        command.args(["serve", &self.members, &format!("--id={}", at + 1)]);
+        command.arg("--data-dir").arg(self.disks[at].data_dir());
+        Program::serve(command.args(flags))
+    }
+}
+
+/// A small file system in memory.
+pub struct Disk(TempDir);
+
+impl Disk {
+    fn mount() -> Option<Self> {
+        let dir = tempfile::tempdir().unwrap();
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", "size=128m", "tmpfs"]);
+        if !(mount.arg(dir.path()).output()).is_ok_and(|output| output.status.success()) {
+            skipped::skipped("this user may not mount a tmpfs");
+            return None;
+        }
+        Some(Self(dir))
+    }
+
+    pub fn data_dir(&self) -> PathBuf {
+        self.0.path().join("data")
+    }
+
+    /// Takes all free space.
+    pub fn fill(&self) {
+        let mut options = File::options();
+        let mut ballast = options.create(true).append(true).open(self.ballast());
+        let (ballast, block) = (ballast.as_mut().unwrap(), vec![0; 1 << 20]);
+        while ballast.write_all(&block).is_ok() {}
+    }
+
+    fn free(&self) {
+        File::create(self.ballast()).unwrap();
+    }
+
+    fn ballast(&self) -> PathBuf {
+        self.0.path().join("ballast")
+    }
+
+    fn reserved_bytes(&self) -> u64 {
+        fs::metadata(self.data_dir().join("reserve")).map_or(0, |file| file.len())
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        drop(Command::new("umount").arg("-l").arg(self.0.path()).status());
+    }
+}
+
+struct SetOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, SeqCst);
+    }
+}
+
+pub fn ensure(condition: bool, error: &str) -> Response<()> {
+    condition.then_some(()).ok_or_else(|| error.to_owned())
+}
+
+/// Repeats an attempt until it succeeds.
+#[track_caller]
+pub fn eventually<T>(mut attempt: impl FnMut() -> Response<T>) -> T {
+    let start = Instant::now();
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(error) => assert!(start.elapsed() < TIMEOUT, "{error}"),
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
+}
