@@ -209,9 +209,11 @@ fn paused_leader_transfers_leadership() {
 fn snapshot_is_restored_once_there_is_space() {
     let _bound = Bound::new();
     let (network, hosts) = (MemoryCluster::new(), <[Host; 3]>::default());
-    let [first, second] = [1, 2].map(|id| hosts[id as usize - 1].start_member(id, &network));
+    let start = |id: u64| hosts[id as usize - 1].start_member(id, &network);
+    let [first, second, third] = [1, 2, 3].map(start);
+    assert_eq!(count(&third), 0);
+    stop([third]);
     let is_compacted = |host: &Host| host.log.reader().entries(1, 1, 1).is_err();
-    until("a leader", || first.status().leader);
     let total = until("compacted logs", || {
         let commands: Vec<_> = (0..1_000).map(|_| first.propose("write")).collect();
         let total = commands.into_iter().map(|it| outcome(it).unwrap()).max();
@@ -220,7 +222,7 @@ fn snapshot_is_restored_once_there_is_space() {
     hosts[2]
         .fault
         .set(Operation::Restore, ErrorKind::StorageFull);
-    let third = hosts[2].start_member(3, &network);
+    let third = start(3);
     paused(&third);
     hosts[2].fault.clear();
     assert_eq!(count(&third), total);

@@ -99,13 +99,19 @@ impl Cluster {
                 "the reserve is not released",
             )
         });
-        disk.fill();
-        for _ in 0..20 {
-            eventually(|| self.write(1, LARGE_BYTES));
-        }
+        // One round fits into the log's preallocated segment, so the state machine fails first.
+        let write_round = || {
+            for _ in 0..12 {
+                // The replica may free space, for example when it fails to prepare a segment.
+                disk.fill();
+                eventually(|| self.write(1, LARGE_BYTES));
+            }
+        };
+        write_round();
         if self.app.is_durable {
             self.await_log(0, "applying is paused");
         }
+        write_round();
         self.restart(0, self.app.flags);
         self.free_and_resume();
     }
