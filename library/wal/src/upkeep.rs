@@ -141,6 +141,7 @@ impl Shared {
         let mut upkeep = self.upkeep();
         self.check_open()?;
         self.drop_head(&mut upkeep)?;
+        self.release_recycled(&mut upkeep);
         // A full disk is reported by `low_space`.
         let _full = self.prepare(&mut upkeep, 0, true)?;
         Ok(self.appended())
@@ -201,6 +202,17 @@ impl Shared {
             }
         } else {
             let _left_for_the_next_start = self.disk.remove(&path);
+        }
+    }
+
+    /// Deletes the recycled files if the disk is nearly full. New segments are too small to reuse
+    /// them then, and the state machine may need the space.
+    fn release_recycled(&self, upkeep: &mut Upkeep) {
+        let free_bytes = || self.disk.free_bytes(&self.dir);
+        if !upkeep.recycled.is_empty() && free_bytes().is_some_and(|free| free < LEFT_BYTES) {
+            for path in upkeep.recycled.drain(..) {
+                let _left_for_the_next_start = self.disk.remove(&path);
+            }
         }
     }
 

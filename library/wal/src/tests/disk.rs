@@ -86,6 +86,8 @@ struct State {
     fault: Option<(usize, io::ErrorKind)>,
     /// The disk's capacity in bytes.
     room: Option<u64>,
+    /// The free space that the disk reports, regardless of `room`.
+    free_bytes: Option<u64>,
     /// The number of files that may still be opened.
     openings: Option<usize>,
     /// A file whose reads fail.
@@ -162,6 +164,10 @@ impl TestDisk {
 
     pub(super) fn fail_reads(&self, path: &Path) {
         self.state().unreadable = Some(path.to_path_buf());
+    }
+
+    pub(super) fn report_free_bytes(&self, bytes: u64) {
+        self.state().free_bytes = Some(bytes);
     }
 
     pub(super) fn set_room(&self, bytes: Option<u64>) {
@@ -340,6 +346,10 @@ impl Disk for TestDisk {
         state.durable.retain(|path, _| !here(path));
         state.durable.extend(names);
         Ok(())
+    }
+
+    fn free_bytes(&self, _dir: &Path) -> Option<u64> {
+        self.state().free_bytes
     }
 
     fn create_dir(&self, _dir: &Path) -> io::Result<()> {

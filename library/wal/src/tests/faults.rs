@@ -149,9 +149,12 @@ fn a_log_that_must_be_kept_long_has_few_files() {
     assert_eq!(recovered.restored.last, 2_000);
 }
 
-/// The recycled files are free space.
-#[test]
-fn a_log_with_files_to_use_again_opens_on_a_full_disk() {
+fn has_recycled_files(disk: &TestDisk) -> bool {
+    let is_recycled = |path: &PathBuf| path.extension().is_some_and(|it| it == "recycled");
+    disk.paths().iter().any(is_recycled)
+}
+
+fn log_with_recycled_files() -> (Arc<TestDisk>, Wal) {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     for index in 1..200 {
@@ -160,9 +163,23 @@ fn a_log_with_files_to_use_again_opens_on_a_full_disk() {
     }
     // This step drops most of the log at once.
     step(&mut wal, 200).expect("there is room");
+    assert!(has_recycled_files(&disk));
+    (disk, wal)
+}
+
+#[test]
+fn recycled_files_are_deleted_on_a_nearly_full_disk() {
+    let (disk, mut wal) = log_with_recycled_files();
+    disk.report_free_bytes(1 << 20);
+    wal.maintenance().expect("upkeep");
+    assert!(!has_recycled_files(&disk));
+}
+
+/// The recycled files are free space.
+#[test]
+fn a_log_with_files_to_use_again_opens_on_a_full_disk() {
+    let (disk, wal) = log_with_recycled_files();
     drop(wal);
-    let is_recycled = |path: &PathBuf| path.extension().is_some_and(|it| it == "recycled");
-    assert!(disk.paths().iter().any(is_recycled));
     disk.set_room(Some(disk.used()));
     let (_wal, recovered) = open(&disk).expect("opens on a full disk");
     assert_eq!(recovered.restored.last, 200);
