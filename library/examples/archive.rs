@@ -32,7 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     replica.propose("a mistake").wait()?;
     archiver.stop();
 
-    let past = archive.replay(Text(vec![]), Moment::At(before))?; // `past.restore` begins a group there
+    let past = archive.replay(|| Ok(Text(vec![])), Moment::At(before))?;
     println!("it was {}", String::from_utf8_lossy(&past.machine().0));
     Ok(())
 }

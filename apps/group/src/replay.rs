@@ -109,7 +109,7 @@ impl<M: Restorable> Replayed<M> {
             fs::create_dir(&attempt)?;
             M::create(&attempt)
         };
-        let past = archive.replay_with(new, moment)?;
+        let past = archive.replay(new, moment)?;
         Ok(Self { past, _dir: dir })
     }
 }

@@ -258,7 +258,7 @@ pub(crate) fn decode<T: Codec>(name: &str, content: Bytes) -> Result<T> {
 async fn download(store: &dyn ObjectStore, path: &Path) -> object_store::Result<Vec<u8>> {
     let (mut chunks, mut object) = (store.get(path).await?.into_stream(), Vec::new());
     while let Some(chunk) = chunks.try_next().await? {
-        Attempt::current().progress();
+        Attempt::current().progress(0);
         object.extend_from_slice(&chunk);
     }
     Ok(object)

@@ -104,6 +104,23 @@ pub enum ArchiveError {
         /// The first moment behind the gap, if there is one.
         until: Option<SystemTime>,
     },
+    /// Entries are missing before the next revision, so the last state of this one is unknown.
+    #[error(
+        "the archive may lack the last changes of revision {revision}, for example to permissions; \
+         for its last archived state, use --from-history {history} --at-cluster-time {} ({cause})",
+        // Rounding this time could drop the last entry, or move it into the gap.
+        humantime::format_rfc3339_nanos(*cluster_time)
+    )]
+    IncompleteRevision {
+        /// The revision.
+        revision: u64,
+        /// The history.
+        history: HistoryId,
+        /// The last [cluster time](crate::Moment::ClusterTime) before the missing entries.
+        cluster_time: SystemTime,
+        /// The gap or the corrupted object.
+        cause: Box<Self>,
+    },
     /// More than one history could be meant. The error lists them.
     #[error(
         "more than one history could be meant; choose one with --from-history:\n{}",

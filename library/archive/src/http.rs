@@ -93,13 +93,17 @@ fn upload(body: HttpRequestBody) -> reqwest::Body {
         let chunk = move |at| bytes.slice(at..bytes.len().min(at + CHUNK_BYTES));
         stream::iter(starts.map(chunk).map(Ok::<Bytes, HttpError>))
     });
-    reqwest::Body::wrap_stream(chunks.try_flatten().inspect_ok(move |_| attempt.progress()))
+    let mut sent = 0;
+    reqwest::Body::wrap_stream(chunks.try_flatten().inspect_ok(move |chunk| {
+        sent += chunk.len();
+        attempt.progress(sent);
+    }))
 }
 
 fn download(body: reqwest::Body) -> HttpResponseBody {
     let (receiving, failing) = (Attempt::current(), Attempt::current());
     let body = body.map_frame(move |frame| {
-        receiving.progress();
+        receiving.progress(0);
         frame
     });
     HttpResponseBody::new(body.map_err(move |error| {

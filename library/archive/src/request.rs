@@ -16,6 +16,10 @@ const REASON_CHARS_MAX: usize = 400;
 /// The first and the longest backoff.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// The most bytes of an upload that the socket buffers of both ends are assumed to hold.
+const BUFFERED_MAX: usize = 8 << 20;
+/// The slowest supported link transfers this many buffered bytes per idle timeout.
+const BYTES_PER_TIMEOUT: usize = 512 << 10;
 
 tokio::task_local! {
     static ATTEMPT: Arc<Attempt>;
@@ -32,7 +36,8 @@ pub(crate) struct Timeouts {
 
 /// The state of a running attempt, which the HTTP client updates.
 pub(crate) struct Attempt {
-    progressed_at: Mutex<Instant>,
+    /// The time of the last progress, and the bytes that may have been in socket buffers then.
+    progress: Mutex<(Instant, usize)>,
     is_transient: AtomicBool,
 }
 
@@ -75,7 +80,7 @@ impl Timeouts {
 impl Attempt {
     fn new() -> Arc<Self> {
         Arc::new(Self {
-            progressed_at: Mutex::new(Instant::now()),
+            progress: Mutex::new((Instant::now(), 0)),
             is_transient: AtomicBool::new(false),
         })
     }
@@ -85,10 +90,12 @@ impl Attempt {
         ATTEMPT.try_with(Arc::clone).unwrap_or_else(|_| Self::new())
     }
 
-    /// Restarts the idle timeout.
-    pub fn progress(&self) {
-        let progressed_at = self.progressed_at.lock();
-        *progressed_at.unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    /// Restarts the idle timeout, and extends it for the bytes that were sent without a response.
+    /// They may still be in socket buffers, where their progress is invisible.
+    pub fn progress(&self, sent: usize) {
+        let progress = self.progress.lock();
+        *progress.unwrap_or_else(PoisonError::into_inner) =
+            (Instant::now(), sent.min(BUFFERED_MAX));
     }
 
     /// Records whether the latest HTTP exchange failed in a way that a retry may fix.
@@ -96,9 +103,9 @@ impl Attempt {
         self.is_transient.store(is_transient, Ordering::Relaxed);
     }
 
-    fn progressed_at(&self) -> Instant {
-        let progressed_at = self.progressed_at.lock();
-        *progressed_at.unwrap_or_else(PoisonError::into_inner)
+    fn deadline(&self, idle: Duration) -> Instant {
+        let (at, buffered) = *self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        at + idle.mul_f64(1.0 + buffered as f64 / BYTES_PER_TIMEOUT as f64)
     }
 
     async fn run<T>(
@@ -110,8 +117,8 @@ impl Attempt {
         // valid in an HTTP header. Those from files and metadata services can't be checked earlier.
         let request = AssertUnwindSafe(request.with_subscriber(NoSubscriber::default()));
         let mut request = pin!(ATTEMPT.scope(self.clone(), request.catch_unwind()));
-        while self.progressed_at().elapsed() < idle {
-            if let Ok(result) = timeout_at(self.progressed_at() + idle, &mut request).await {
+        while Instant::now() < self.deadline(idle) {
+            if let Ok(result) = timeout_at(self.deadline(idle), &mut request).await {
                 let panicked = "the client panicked; check the endpoint and the credentials";
                 return result.map_err(|_| panicked)?.map_err(|it| explain(&it));
             }

@@ -19,7 +19,8 @@ struct Registry {
     paths: Vec<PathBuf>,
 }
 
-/// A directory that is removed when this value is dropped, and on SIGINT or SIGTERM.
+/// A directory that is removed when this value is dropped, and on SIGINT or SIGTERM. On Linux, it
+/// is also removed on SIGHUP, unless the process ignores that signal.
 ///
 /// The first `WorkDir` installs a handler that exits the process on these signals, so use it only
 /// in short-lived commands.
@@ -118,18 +119,32 @@ fn listen() -> io::Result<()> {
 
 #[cfg(unix)]
 fn exit_code_on_signal() -> io::Result<impl Future<Output = i32>> {
-    use futures_util::future::{Either, select};
-    use std::pin::pin;
+    use futures_util::future::select_all;
     use tokio::signal::unix::{SignalKind, signal};
 
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    Ok(async move {
-        match select(pin!(interrupt.recv()), pin!(terminate.recv())).await {
-            Either::Left(_) => 130,
-            Either::Right(_) => 143,
-        }
-    })
+    let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
+    // A handler would undo `nohup`.
+    if is_ignored(SignalKind::hangup().as_raw_value()) == Some(false) {
+        kinds.push(SignalKind::hangup());
+    }
+    let mut codes = Vec::new();
+    for kind in kinds {
+        let mut signal = signal(kind)?;
+        codes.push(Box::pin(async move {
+            signal.recv().await;
+            128 + kind.as_raw_value()
+        }));
+    }
+    Ok(async move { select_all(codes).await.0 })
+}
+
+/// Returns whether this process ignores a signal. Only Linux reveals that without unsafe code.
+#[cfg(unix)]
+fn is_ignored(signal: i32) -> Option<bool> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let mask = status.lines().find_map(|it| it.strip_prefix("SigIgn:"))?;
+    let mask = u128::from_str_radix(mask.trim(), 16).ok()?;
+    Some(mask & (1 << (signal - 1)) != 0)
 }
 
 #[cfg(windows)]

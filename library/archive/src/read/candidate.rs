@@ -11,7 +11,7 @@ use crate::segment::End;
 use crate::time::{moment, nanos};
 
 /// The longest wait for the next segment of an idle cluster.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A history that has at least one segment.
 #[derive(Clone)]
@@ -35,12 +35,12 @@ pub(super) struct Choice {
 
 impl Candidate {
     /// Returns whether the moment is in this history. A gap is only detected by the replay.
-    pub fn has<M>(&self, wanted: &Moment<M>, all: &[Self]) -> bool {
+    pub fn has<M>(&self, wanted: &Moment<M>, all: &[Self], now: SystemTime) -> bool {
         let Some(first) = self.snapshots.first() else {
             return false;
         };
         match *wanted {
-            Moment::Newest => !all.iter().any(|it| it.supersedes(self)),
+            Moment::Newest => !all.iter().any(|it| it.supersedes(self, now)),
             Moment::Revision(wanted, _) => (first.revision..=self.end.revision).contains(&wanted),
             _ => self.translate(wanted) != Translation::Outside,
         }
@@ -106,26 +106,31 @@ impl Candidate {
 
     /// Returns whether this history continues `other`: it was restored from the last entry of
     /// `other`, which has not run since.
-    fn supersedes(&self, other: &Self) -> bool {
+    fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
         let origin = self.end.history.origin.as_ref();
         origin.is_some_and(|it| it.history == other.id && it.index >= other.end.last.0.index)
-            && self.was_restored_after(other)
+            && self.was_restored_after(other, now)
             && !self.snapshots.is_empty()
     }
 
-    /// Returns whether an operator opened this history by a restore after `other` had ended.
-    pub fn was_restored_after(&self, other: &Self) -> bool {
+    /// Returns whether an operator opened this history by a restore after `other` had ended. An
+    /// idle cluster only seems to have ended until its next segment is overdue.
+    pub fn was_restored_after(&self, other: &Self, now: SystemTime) -> bool {
         let history = &self.end.history;
-        history.origin.is_some() && moment(history.opened) >= other.ended()
+        history.origin.is_some()
+            && moment(history.opened) >= other.ended()
+            && other.overdue_at() <= now
+    }
+
+    /// Returns the time by which a running cluster adds another segment, even if it is idle.
+    pub fn overdue_at(&self) -> SystemTime {
+        self.ended() + 2 * Duration::from_nanos(self.end.idle_interval)
     }
 
     /// Returns whether a segment that covers a recent time is expected soon. Only that segment can
     /// prove that the cluster was idle, rather than unable to archive its writes.
-    pub fn will_reach<M>(&self, wanted: &Moment<M>, wall: fn() -> SystemTime) -> bool {
-        let (Moment::At(time), now) = (*wanted, wall()) else {
-            return false;
-        };
-        let deadline = self.ended() + 2 * Duration::from_nanos(self.end.idle_interval);
-        self.ended() < time && time <= now && (now..now + WAIT_MAX).contains(&deadline)
+    pub fn will_reach<M>(&self, wanted: &Moment<M>, now: SystemTime) -> bool {
+        matches!(*wanted, Moment::At(time) if self.ended() < time && time <= now)
+            && (now..now + WAIT_MAX).contains(&self.overdue_at())
     }
 }

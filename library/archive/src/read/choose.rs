@@ -3,9 +3,10 @@
 //! If more than one history could be meant, the user has to choose.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::Moment;
+use super::candidate::WAIT_MAX;
 pub(super) use super::candidate::{Candidate, Choice};
 use crate::Archive;
 use crate::clock::WallClock;
@@ -31,36 +32,52 @@ impl Archive {
             return self.origin(find(&histories, id)?);
         }
         loop {
+            // The time is read first, so that the listing proves a silence up to it.
+            let now = (self.wall)();
             let all = self.candidates(&histories, wanted)?;
-            let meant = Vec::from_iter(all.iter().filter(|it| it.has(wanted, &all)));
-            match meant[..] {
-                [] if all.iter().any(|it| it.will_reach(wanted, self.wall)) => {
-                    thread::sleep(POLL_INTERVAL);
-                }
+            match self.meant(&all, wanted, now)[..] {
+                [one] => return one.start(wanted, self.since),
+                [] if all.iter().any(|it| it.will_reach(wanted, now)) => {}
                 [] => return Err(self.no_such_moment(&all, wanted)),
-                [one] => {
-                    let is_meant =
-                        |it: &&Candidate| it.id == one.id || self.rivals(it, one, wanted);
-                    return match Vec::from_iter(all.iter().filter(is_meant))[..] {
-                        [_] => one.start(wanted, self.since),
-                        ref several => Err(self.ambiguous(several)),
-                    };
-                }
-                _ => return Err(self.ambiguous(&meant)),
+                // Only one remains if the others stay silent a little longer.
+                _ if self.meant(&all, wanted, now + WAIT_MAX).len() == 1 => {}
+                ref several => return Err(self.ambiguous(several)),
             }
+            thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Returns the histories that could be meant if none of them adds a segment until `now`.
+    fn meant<'a, M>(
+        &self,
+        all: &'a [Candidate],
+        wanted: &Moment<M>,
+        now: SystemTime,
+    ) -> Vec<&'a Candidate> {
+        let having = Vec::from_iter(all.iter().filter(|it| it.has(wanted, all, now)));
+        let [one] = having[..] else {
+            return having;
+        };
+        let is_meant = |it: &&Candidate| it.id == one.id || self.rivals(it, one, wanted, now);
+        all.iter().filter(is_meant).collect()
     }
 
     /// Returns whether `other` could be meant although only `chosen` has the moment. For example,
     /// the cluster that ran at that time may have been restarted with empty disks by accident.
-    fn rivals<M>(&self, other: &Candidate, chosen: &Candidate, wanted: &Moment<M>) -> bool {
+    fn rivals<M>(
+        &self,
+        other: &Candidate,
+        chosen: &Candidate,
+        wanted: &Moment<M>,
+        now: SystemTime,
+    ) -> bool {
         let is_restorable = !other.snapshots.is_empty();
         match *wanted {
             Moment::Newest => !is_restorable && other.ended() > chosen.ended(),
             _ if !is_restorable || self.cluster.is_some() => false,
-            Moment::At(time) => other.ended() < time && !chosen.was_restored_after(other),
+            Moment::At(time) => other.ended() < time && !chosen.was_restored_after(other, now),
             Moment::ClusterTime(time) => {
-                other.end.until < nanos(time) && !chosen.was_restored_after(other)
+                other.end.until < nanos(time) && !chosen.was_restored_after(other, now)
             }
             _ => false,
         }
@@ -138,9 +155,13 @@ impl Archive {
         ArchiveError::NoSuchMoment(if time < first {
             format!("'{shown}' is before its first one, '{oldest}'")
         } else if time > last {
-            let cause = match time > (self.wall)() {
-                true => "that time is in the future, and a time without a zone is in UTC",
-                false => "the cluster has archived nothing since then",
+            let now = (self.wall)();
+            let cause = if time > now {
+                "that time is in the future, and a time without a zone is in UTC"
+            } else if all.iter().any(|it| now < it.overdue_at()) {
+                "if the cluster is still running, try again after its --archive-max-lag has passed"
+            } else {
+                "the cluster has archived nothing since then"
             };
             format!(
                 "'{shown}' is after its newest one, '{newest}', which you get without --at; {cause}"

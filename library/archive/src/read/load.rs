@@ -12,21 +12,21 @@ use crate::names::{HistoryId, SegmentName, SnapshotName};
 use crate::snapshot::{Manifest, Parts};
 
 impl Bucket {
-    /// Loads the newest intact snapshot up to `newest`. Each attempt consumes one of `machines`.
+    /// Loads the newest intact snapshot up to `newest`. Each attempt calls `new`.
     /// Also returns the first segment to replay, and the snapshot that was used.
     pub(super) fn load_intact<M: StateMachine>(
         &self,
-        machines: impl Iterator<Item = io::Result<M>>,
+        mut new: impl FnMut() -> io::Result<M>,
         from: &Candidate,
         newest: SnapshotName,
     ) -> Result<(Replay<M>, SegmentName, SnapshotName)> {
         let snapshots = from.snapshots.iter().rev().filter(|it| **it <= newest);
         let mut corruption = None;
-        for (snapshot, machine) in snapshots.zip(machines) {
+        for snapshot in snapshots {
             if let Some(error) = &corruption {
                 tracing::warn!("falling back to an older snapshot: {error}");
             }
-            match self.load(machine?, from.id, *snapshot) {
+            match self.load(new()?, from.id, *snapshot) {
                 Ok((replay, first)) => return Ok((replay, first, *snapshot)),
                 Err(error) if is_corruption(&error) => corruption = Some(error),
                 Err(error) => return Err(error),

@@ -32,8 +32,7 @@ pub enum Moment<M> {
     /// The last state in which the function returned this number. See
     /// [`Archive::write_with_revisions`](crate::Archive::write_with_revisions).
     ///
-    /// This requires [`Archive::replay_with`](crate::Archive::replay_with), because a first replay
-    /// has to find the entry that raised the revision.
+    /// This replays twice, because the first replay has to find the entry that raised the revision.
     Revision(u64, fn(&M) -> u64),
     /// The moment with which this restored history began. The other members of a restored group need it.
     BeginOf(HistoryId),

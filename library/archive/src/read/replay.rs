@@ -1,7 +1,7 @@
 //! Loads a snapshot, and applies the segments after it up to a moment. A missing entry is an error: nothing is ever bridged.
 
 use std::collections::VecDeque;
-use std::{io, iter};
+use std::io;
 
 use little_raft::StateMachine;
 use little_raft::export::Replay;
@@ -34,33 +34,15 @@ enum Goal<M> {
 impl Archive {
     /// Brings a new, empty machine to a moment. This reads and checks all that the moment needs, and changes nothing in the archive.
     ///
-    /// # Errors
-    /// If the archive doesn't have the moment, or it is ambiguous. If the store fails, has another key, or has damaged an object. And
-    /// those of the machine.
-    pub fn replay<M: StateMachine>(&self, machine: M, wanted: Moment<M>) -> Result<Past<M>> {
-        if matches!(wanted, Moment::Revision(..)) {
-            let reason = "replaying a revision requires `Archive::replay_with`";
-            return Err(ArchiveError::Replay(io::Error::other(reason)));
-        }
-        self.replay_into(iter::once(Ok(machine)), wanted)
-    }
-
-    /// Like [`replay`](Self::replay), but falls back to older snapshots if one is corrupted. `new`
-    /// creates an empty state machine for each attempt, after the previous one was dropped.
+    /// `new` creates the machine. It is called again, after the previous machine was dropped, to
+    /// fall back to an older snapshot if one is corrupted, and for a [revision](Moment::Revision).
     ///
     /// # Errors
-    /// Those of [`replay`](Self::replay) and of `new`.
-    pub fn replay_with<M: StateMachine>(
+    /// If the archive doesn't have the moment, or it is ambiguous. If the store fails, has another key, or has damaged an object. And
+    /// those of the machine and of `new`.
+    pub fn replay<M: StateMachine>(
         &self,
-        new: impl FnMut() -> io::Result<M>,
-        wanted: Moment<M>,
-    ) -> Result<Past<M>> {
-        self.replay_into(iter::repeat_with(new), wanted)
-    }
-
-    fn replay_into<M: StateMachine>(
-        &self,
-        mut machines: impl Iterator<Item = io::Result<M>>,
+        mut new: impl FnMut() -> io::Result<M>,
         wanted: Moment<M>,
     ) -> Result<Past<M>> {
         let Choice {
@@ -78,7 +60,7 @@ impl Archive {
         };
         let mut pass = |goal: &Goal<M>| -> Result<_> {
             let (mut replay, first, snapshot) =
-                self.bucket.load_intact(&mut machines, &from, snapshot)?;
+                self.bucket.load_intact(&mut new, &from, snapshot)?;
             let segments = Segments::from(&self.bucket, from.id, first)?;
             let until = follow(&mut replay, segments, goal, &from)?;
             Ok((replay, snapshot, until))
@@ -133,7 +115,13 @@ fn follow<M: StateMachine>(
             Ok(None) if goal.ends_before(segments.expected, &history.end) => {
                 return Ok(until);
             }
-            Ok(None) => return Err(gap(history, segments.expected)),
+            Ok(None) => {
+                let cause = gap(history, segments.expected);
+                return Err(goal.interrupted_by(cause, replay, history.id, until));
+            }
+            Err(cause @ ArchiveError::Damaged { .. }) => {
+                return Err(goal.interrupted_by(cause, replay, history.id, until));
+            }
             Err(error) => return Err(error),
         };
         let applied = replay.position().index;
@@ -168,6 +156,27 @@ impl<M: StateMachine> Goal<M> {
     /// Returns whether the goal is reached if the chain, which has this end, lacks a segment.
     fn ends_before(&self, missing: SegmentName, end: &End) -> bool {
         matches!(self, Self::End | Self::Revision(..)) && end.name.number < missing.number
+    }
+
+    /// Returns the error for a chain that breaks off at the cluster time `until`.
+    fn interrupted_by(
+        &self,
+        cause: ArchiveError,
+        replay: &Replay<M>,
+        history: HistoryId,
+        until: u64,
+    ) -> ArchiveError {
+        match *self {
+            Self::Revision(revision, read) if read(replay.machine()) == revision => {
+                ArchiveError::IncompleteRevision {
+                    revision,
+                    history,
+                    cluster_time: moment(until),
+                    cause: cause.into(),
+                }
+            }
+            _ => cause,
+        }
     }
 
     fn is_before(&self, next: &Entry, replay: &Replay<M>) -> bool {

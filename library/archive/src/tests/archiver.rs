@@ -5,11 +5,6 @@ use little_raft::status::State;
 use super::store::Fault;
 use super::*;
 
-const LAZY: Settings = Settings {
-    max_lag: Duration::from_secs(3_600),
-    ..QUICK
-};
-
 /// Starts two replicas, and returns them with the leader first.
 fn leader_and_follower() -> [Replica<List>; 2] {
     let hub = MemoryCluster::new();
@@ -25,10 +20,15 @@ fn leader_and_follower() -> [Replica<List>; 2] {
 }
 
 /// Waits for a condition that needs `leader` to lead. An overloaded host may cause elections.
-fn while_leading(leader: &Replica<List>, what: &str, holds: impl Fn() -> bool) {
+fn while_leading(
+    leader: &Replica<List>,
+    other: &Replica<List>,
+    what: &str,
+    holds: impl Fn() -> bool,
+) {
     until(what, || {
         let leads = leader.status().state == State::Leader;
-        (leads || leader.transfer_leadership(Some(leader.id())).wait().is_ok()) && holds()
+        (leads || other.transfer_leadership(Some(leader.id())).wait().is_ok()) && holds()
     });
 }
 
@@ -49,7 +49,7 @@ fn stop_archives_the_last_write_without_a_quorum() {
     let (_, archive) = archive();
     let [leader, follower] = leader_and_follower();
     let leader = Member::of(leader, &archive, LAZY);
-    while_leading(&leader.replica, "a flush", || {
+    while_leading(&leader.replica, &follower, "a flush", || {
         leader.archiver.flush(Duration::from_secs(1))
     });
     leader.write("last");
@@ -73,11 +73,70 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
         (Some(&archive), false),
     ] {
         let _archiver = target.map(start);
-        while_leading(&leader, "the follower's report", || {
+        while_leading(&leader, &follower.replica, "the follower's report", || {
             follower.write("write");
             let status = follower.archiver.status();
             let names_url = status.error.is_some_and(|it| it.contains("--archive-url"));
             status.behind_since.is_some() == is_behind && names_url == is_behind
         });
     }
+}
+
+#[test]
+fn stop_retries_until_the_store_recovers() {
+    let (store, archive) = archive();
+    let mut member = Member::start(alone().storage(MemoryStorage::new()), &archive, LAZY).flushed();
+    member.archiver.drain_timeout = TIMEOUT;
+    store.fail(Fault::Full);
+    member.write("last");
+    let all = member.list();
+    std::thread::scope(|scope| {
+        let stopping = scope.spawn(|| member.stop());
+        // The flush and the first attempt to drain account for fewer rejections.
+        until("several attempts", || {
+            stopping.is_finished() || store.rejected.lock().expect("not poisoned").len() > 5
+        });
+        store.fail(Fault::None);
+    });
+    assert_eq!(replay(&archive, Moment::Newest).expect("replay"), all);
+}
+
+#[test]
+fn former_leader_archives_its_last_write_when_it_stops() {
+    let (_, archive) = archive();
+    let [leader, successor] = leader_and_follower();
+    let old = Member::of(leader, &archive, LAZY);
+    while_leading(&old.replica, &successor, "a flush", || {
+        old.archiver.flush(Duration::from_secs(1))
+    });
+    old.write("last");
+    let all = old.list();
+    while_leading(&successor, &old.replica, "the handoff", || {
+        !old.archiver.status().is_writer
+    });
+    successor.stop().wait().expect("stop");
+    old.stop();
+    assert_eq!(replay(&archive, Moment::Newest).expect("replay"), all);
+}
+
+#[test]
+fn new_leader_without_a_quorum_continues_the_history_when_it_stops() {
+    let (store, archive) = archive();
+    let [leader, follower] = leader_and_follower();
+    let first = archive.write(&leader, LAZY).expect("start");
+    while_leading(&leader, &follower, "a flush", || {
+        first.flush(Duration::from_secs(1))
+    });
+    drop(first);
+    store.fail(Fault::Offline);
+    let new = Member::of(leader, &archive, LAZY);
+    while_leading(&new.replica, &follower, "a failed takeover", || {
+        new.archiver.status().error.is_some()
+    });
+    new.write("last");
+    let all = new.list();
+    follower.stop().wait().expect("stop");
+    store.fail(Fault::None);
+    new.stop();
+    assert_eq!(replay(&archive, Moment::Newest).expect("replay"), all);
 }

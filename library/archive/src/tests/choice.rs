@@ -22,7 +22,7 @@ fn choices(archive: &Archive, moment: Moment<List>) -> Vec<HistoryId> {
 fn restore(archive: &Archive, moment: Moment<List>) -> (Member, TempDir) {
     let (temporary, member) = (TempDir::new().unwrap(), Restoration::new(1, [(1, "")], ""));
     let dir = temporary.path().join("data");
-    let past = archive.replay(List::default(), moment).unwrap();
+    let past = archive.replay(|| Ok(List::default()), moment).unwrap();
     past.restore(&dir, member, &List::default()).unwrap();
     let member = Member::start(alone().data_dir(dir), archive, QUICK);
     (member.flushed(), temporary)
@@ -120,4 +120,18 @@ fn writer_replaces_lost_record_and_continues_its_history() {
     assert_eq!(ids(&archive), before);
     let past = replay(&archive, Moment::At(time)).unwrap();
     assert_eq!(past, member.list().at(time));
+}
+
+#[test]
+fn copy_does_not_supersede_origin_that_may_be_idle() {
+    let (_, mut archive) = archive();
+    let original = Member::start(alone().storage(MemoryStorage::new()), &archive, LAZY).flushed();
+    original.archive("data");
+    end(original, &archive);
+    let (copy, _dir) = restore(&archive, Moment::Newest);
+    let time = copy.archive("experiment");
+    assert_eq!(choices(&archive, Moment::Newest), ids(&archive));
+    assert_eq!(choices(&archive, Moment::At(time)), ids(&archive));
+    archive.wall = || SystemTime::now() + 2 * LAZY.max_lag;
+    assert_eq!(replay(&archive, Moment::Newest).unwrap(), copy.list());
 }

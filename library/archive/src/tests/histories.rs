@@ -32,7 +32,7 @@ fn one_moment_is_restored_twice_and_all_three_groups_archive_on() {
     for name in ["one", "other"] {
         let (dir, past) = (
             dir.path().join(name),
-            archive.replay(List::default(), Moment::At(good)),
+            archive.replay(|| Ok(List::default()), Moment::At(good)),
         );
         let restored = past.expect("it is there").restore(
             &dir,
@@ -70,7 +70,7 @@ fn the_other_members_are_restored_by_the_history_of_the_first() {
     let members = [(1, "1"), (2, "2")];
     let restore = |id: u64, token: &str, moment| {
         let member = Restoration::new(id, members, "").cluster_token(token);
-        let past = archive.replay(List::default(), moment)?;
+        let past = archive.replay(|| Ok(List::default()), moment)?;
         past.restore(dir.path().join(id.to_string()), member, &List::default())
     };
     restore(1, "", Moment::Newest).expect("the wrong moment is restored first");

@@ -120,11 +120,8 @@ fn slow_download_outlasts_the_idle_timeout() {
     assert!(bucket.list("").expect("list").is_empty());
 }
 
-#[test]
-fn slow_upload_outlasts_the_idle_timeout() {
-    // The payload must exceed what the slow steps and the socket buffers take together.
-    const BYTES: usize = 48 << 20;
-    const STEP_BYTES: usize = 256 << 10;
+/// Uploads to a server that reads the first `STEPS` chunks slowly.
+fn upload_slowly<const BYTES: usize, const STEP_BYTES: usize>() {
     let store = serve(|_, connection| {
         let mut buffer = vec![0; STEP_BYTES];
         for step in 0..BYTES / STEP_BYTES {
@@ -146,6 +143,17 @@ fn slow_upload_outlasts_the_idle_timeout() {
             .await
     };
     bucket(store).wait(upload).expect("run").expect("put");
+}
+
+#[test]
+fn slow_upload_outlasts_the_idle_timeout() {
+    // The payload exceeds what the slow steps and the socket buffers take together.
+    upload_slowly::<{ 48 << 20 }, { 256 << 10 }>();
+}
+
+#[test]
+fn upload_that_fits_into_socket_buffers_outlasts_the_idle_timeout() {
+    upload_slowly::<{ STEPS * (20 << 10) }, { 20 << 10 }>();
 }
 
 #[test]

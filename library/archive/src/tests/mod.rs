@@ -29,6 +29,10 @@ const QUICK: Settings = Settings {
     snapshot_interval: Duration::from_secs(3_600),
     retention: Duration::from_secs(3_600),
 };
+const LAZY: Settings = Settings {
+    max_lag: Duration::from_secs(3_600),
+    ..QUICK
+};
 
 /// A command that does not raise the revision.
 const SETTING: &str = "setting";
@@ -137,7 +141,7 @@ fn archive() -> (Arc<FaultyStore>, Archive) {
 
 fn replay(archive: &Archive, moment: Moment<List>) -> Result<List, ArchiveError> {
     Ok(archive
-        .replay_with(|| Ok(List::default()), moment)?
+        .replay(|| Ok(List::default()), moment)?
         .machine()
         .clone())
 }

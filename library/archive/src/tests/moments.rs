@@ -1,6 +1,6 @@
 //! Each moment comes back as it was.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use little_raft::status::State;
 
@@ -121,15 +121,15 @@ fn idle_cluster_can_be_restored_to_the_present() {
     let (_, mut archive) = archive();
     // The reader waits until twice the idle interval has passed, which a loaded host needs.
     let settings = Settings {
-        max_lag: Duration::from_secs(2),
+        max_lag: Duration::from_secs(20),
         ..QUICK
     };
     let member = Member::start(alone().storage(MemoryStorage::new()), &archive, settings).flushed();
     member.archive("one");
-    // A reader looks at the wall clock when it finds that the archive ends too early.
-    static HAS_MISSED: AtomicBool = AtomicBool::new(false);
+    // A reader looks at the wall clock before each attempt.
+    static ATTEMPTS: AtomicUsize = AtomicUsize::new(0);
     archive.wall = || {
-        HAS_MISSED.store(true, Ordering::SeqCst);
+        ATTEMPTS.fetch_add(1, Ordering::SeqCst);
         SystemTime::now()
     };
     let now = SystemTime::now() + Duration::from_millis(10);
@@ -137,7 +137,7 @@ fn idle_cluster_can_be_restored_to_the_present() {
     std::thread::scope(|scope| {
         let replaying = scope.spawn(|| replay(&archive, Moment::At(now)));
         until("the reader", || {
-            HAS_MISSED.load(Ordering::SeqCst) || replaying.is_finished()
+            ATTEMPTS.load(Ordering::SeqCst) > 1 || replaying.is_finished()
         });
         // This writes the empty segment early.
         member.flush();
@@ -200,5 +200,30 @@ fn an_encrypted_directory_shows_days_and_no_data() {
     assert_eq!(
         replay(&archive, Moment::Newest).expect("it is there").0[0].1,
         "a secret"
+    );
+}
+
+#[test]
+fn last_revision_before_a_gap_names_a_usable_time() {
+    let (_, archive) = archive();
+    let member = Member::alone(&archive);
+    member.archive("one");
+    let (expected, count) = (member.list(), segments(&archive).len());
+    member.archive(SETTING);
+    member.archive("two");
+    member.stop();
+    archive
+        .bucket
+        .delete([segments(&archive).remove(count)])
+        .unwrap();
+
+    let error = replay(&archive, Moment::Revision(1, List::revision))
+        .unwrap_err()
+        .to_string();
+    let mut words = error.split(' ').skip_while(|it| *it != "--at-cluster-time");
+    let time = crate::time::parse(words.nth(1).expect(&error)).unwrap();
+    assert_eq!(
+        replay(&archive, Moment::ClusterTime(time)).unwrap(),
+        expected
     );
 }

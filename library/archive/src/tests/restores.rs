@@ -40,7 +40,7 @@ fn store_failure_is_not_reported_as_corruption() {
         attempts += 1;
         Ok(List::default())
     };
-    let error = archive.replay_with(new, Moment::Newest).err();
+    let error = archive.replay(new, Moment::Newest).err();
     assert!(
         matches!(error, Some(ArchiveError::Store { .. })),
         "{error:?}"
@@ -66,12 +66,7 @@ fn corrupted_snapshot_falls_back_to_an_older_one() {
         let corrupt = async move { store.put(&name.into(), "garbage".into()).await };
         archive.bucket.wait(corrupt).expect("run").expect("put");
     }
-    let error = archive.replay(List::default(), Moment::Newest).map(drop);
-    assert!(
-        matches!(error, Err(ArchiveError::Damaged { .. })),
-        "{error:?}"
-    );
-    let past = archive.replay_with(|| Ok(List::default()), Moment::Newest);
+    let past = archive.replay(|| Ok(List::default()), Moment::Newest);
     assert_eq!(*past.expect("replay").machine(), all);
 }
 
@@ -83,7 +78,7 @@ fn read_only_restore_gives_equal_states_the_same_cluster() {
     let branch = |id: u64, time| {
         let archive = archive.clone().read_only();
         archive.check_writable().expect("no write");
-        let past = archive.replay(List::default(), Moment::At(time));
+        let past = archive.replay(|| Ok(List::default()), Moment::At(time));
         let member = Restoration::new(id, [(1, "1"), (2, "2")], "");
         past.expect("replay")
             .branch(&member, 1, 100)
@@ -107,7 +102,7 @@ fn dry_run_detects_a_conflict_and_changes_nothing() {
     Member::alone(&archive).stop();
     let branch = |archive: &Archive, id: u64| {
         archive.check_writable()?;
-        let past = archive.replay(List::default(), Moment::Newest)?;
+        let past = archive.replay(|| Ok(List::default()), Moment::Newest)?;
         past.branch(&Restoration::new(id, [(1, "1"), (2, "2")], ""), 0, 0)
     };
     let (dry, before) = (archive.clone().dry_run(), objects(&archive));

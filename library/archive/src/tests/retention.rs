@@ -112,3 +112,23 @@ fn a_shorter_retention_makes_room_in_a_full_store() {
     );
     until("the old ones to go", || snapshots() <= 2);
 }
+
+#[test]
+fn pruning_keeps_the_last_clock_sample_before_the_oldest_segment() {
+    let (_, archive) = archive();
+    let Member { replica, archiver } = start(&archive, QUICK);
+    drop(archiver);
+    let (history, now) = (archive.contents().unwrap().0[0].id, replica.time());
+    let samples = [now - 2, now - 1, now * 2].map(crate::clock::Sample::in_sync);
+    let put = |at: usize| archive.bucket.put(&samples[at].path(history), &[]).unwrap();
+    put(0);
+    put(1);
+    let member = Member::of(replica, &archive, SHORT).flushed();
+    put(2);
+    let kept = || archive.bucket.samples(history).unwrap();
+    until("the oldest sample to be pruned", || {
+        !kept().contains(&samples[0])
+    });
+    member.stop();
+    assert_eq!(kept(), samples[1..]);
+}

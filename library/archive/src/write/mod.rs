@@ -1,6 +1,7 @@
 //! The leader writes the archive, on a thread of its own. No write of the group ever waits for it.
 
 mod backoff;
+mod drain;
 mod monitor;
 mod prune;
 mod segments;
@@ -35,6 +36,9 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time between two looks at whether this replica leads, or whether a flush is done.
 const LOOK: Duration = Duration::from_millis(50);
+/// The longest time between two readings of the clocks. If they were ten seconds apart, the gradual
+/// correction of cluster time would look like a jump.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How an archive is written. Give all replicas the same.
 #[derive(Clone, Copy, Debug)]
@@ -176,8 +180,10 @@ impl<M: StateMachine> Archiver<M> {
         while !self.task.is_finished() && begun.elapsed() < self.drain_timeout {
             thread::sleep(LOOK / 5);
         }
-        if led && !self.progress.has(0, applied) {
-            tracing::warn!("stopping before the last writes are archived");
+        if !self.task.is_finished() || (led && !self.progress.has(0, applied)) {
+            let error = self.progress.status().error;
+            let reason = error.map_or_else(String::new, |it| format!(": {it}"));
+            tracing::warn!("stopping before the last writes are archived{reason}");
         }
         self.task.cancel();
     }
@@ -185,9 +191,17 @@ impl<M: StateMachine> Archiver<M> {
 
 impl<M: StateMachine> Job<M> {
     fn run(&self) {
+        let mut has_led = false;
         while self.is_running() {
             self.follow();
-            self.lead();
+            if leads(&self.replica) {
+                has_led = true;
+                self.lead();
+            }
+        }
+        // A former leader can't rely on its successor, which may be stopping too.
+        if has_led {
+            self.drain();
         }
     }
 
@@ -215,14 +229,17 @@ impl<M: StateMachine> Job<M> {
                 self.sleep(backoff.advance(), || self.progress.wanted() != wanted);
             }
         }
-        // Without a successor, nobody else would archive the last writes.
+        // Without a successor, nobody else would archive the last writes. If this attempt fails,
+        // there are more when the archiver stops.
         let status = self.replica.status();
         if status.stopped.is_none()
             && (status.leader.is_none() || self.stopping.is_cancelled())
             && let Some(Err(error)) = writer.as_mut().map(Writer::drain)
-            && !matches!(error, ArchiveError::Interrupted(_))
         {
-            tracing::warn!("the last writes of this leader were not archived: {error}");
+            self.progress.failed(&error);
+            if self.is_running() && !matches!(error, ArchiveError::Interrupted(_)) {
+                tracing::warn!("the last writes of this leader were not archived: {error}");
+            }
         }
     }
 
@@ -239,11 +256,23 @@ impl<M: StateMachine> Job<M> {
             let has_caught_up = writer.step()?;
             backoff.reset();
             if has_caught_up {
-                let rest = self.interval().saturating_sub(begun.elapsed());
-                self.sleep(rest, || self.progress.take_wake_up());
+                self.await_next_step(writer, begun)?;
             }
         }
         Ok(())
+    }
+
+    /// Sleeps until the step after the one that began at `begun`, and watches the clock meanwhile.
+    fn await_next_step(&self, writer: &mut Writer<'_, M>, begun: Instant) -> Result<()> {
+        loop {
+            let rest = self.interval().saturating_sub(begun.elapsed());
+            let slept = Instant::now();
+            self.sleep(rest.min(CLOCK_INTERVAL), || self.progress.take_wake_up());
+            if rest <= CLOCK_INTERVAL || slept.elapsed() < CLOCK_INTERVAL {
+                return Ok(());
+            }
+            writer.record_clock()?;
+        }
     }
 
     /// Sleeps for `duration`, until `is_over`, or until this replica stops writing.

@@ -1,5 +1,7 @@
 //! Makes segments from what the replica has, and creates them in the store.
 
+use std::time::Duration;
+
 use little_raft::export::ExportError;
 use little_raft::storage::Entry;
 use little_raft::{Position, StateMachine};
@@ -12,11 +14,17 @@ use crate::names::SegmentName;
 use crate::segment::{End, Segment};
 use crate::time::length;
 
-/// An idle cluster writes an empty segment after this multiple of the maximum lag, as proof that
-/// nothing has happened. A restore to a more recent time waits for it.
-pub(super) const IDLE: u32 = 10;
+/// The idle interval as a multiple of the maximum lag, and its limit unless the lag is even longer.
+const IDLE: u32 = 10;
+const IDLE_MAX: Duration = Duration::from_secs(10);
 
 impl<M: StateMachine> Job<M> {
+    /// An idle cluster writes an empty segment after this time, as proof that it is running and
+    /// nothing has happened. Restores may have to wait for that segment.
+    pub(super) fn idle_interval(&self) -> Duration {
+        self.lags(IDLE).min(IDLE_MAX).max(self.settings.max_lag)
+    }
+
     pub(super) fn entries(&self, first: u64, bytes_max: usize) -> Result<Vec<Entry>> {
         Ok(self
             .bucket
@@ -82,7 +90,7 @@ impl<M: StateMachine> Job<M> {
             directories: self.directories()?,
             revision: self.read_revision()?,
             retention: length(self.settings.retention),
-            idle_interval: length(self.lags(IDLE)),
+            idle_interval: length(self.idle_interval()),
             clock,
             history: history.clone(),
         })

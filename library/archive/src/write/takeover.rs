@@ -28,6 +28,10 @@ impl<M: StateMachine> Job<M> {
         let mut perhaps = None;
         for history in histories.iter().rev().filter(|it| it.cluster == cluster) {
             let end = self.bucket.end(history.id)?;
+            // After the barrier, this replica has applied all that an earlier leader has archived.
+            if end.is_some() {
+                self.barrier()?;
+            }
             let kinship = end.as_ref().map(|end| self.kinship(history, end));
             match kinship.transpose()? {
                 Some(Kinship::Same) => return Ok((history.clone(), end)),
@@ -38,9 +42,24 @@ impl<M: StateMachine> Job<M> {
         perhaps.map_or_else(|| Ok((self.open_history(&histories)?, None)), Ok)
     }
 
+    /// Returns the newest history that provably ends with an applied entry. This needs no quorum.
+    pub(super) fn find_continuable(&self) -> Result<Option<(History, End)>> {
+        let (histories, cluster) = (self.bucket.histories()?, self.replica.cluster_id());
+        for history in histories
+            .into_iter()
+            .rev()
+            .filter(|it| it.cluster == cluster)
+        {
+            if let Some(end) = self.bucket.end(history.id)?
+                && matches!(self.kinship(&history, &end)?, Kinship::Same)
+            {
+                return Ok(Some((history, end)));
+            }
+        }
+        Ok(None)
+    }
+
     fn kinship(&self, history: &History, end: &End) -> Result<Kinship> {
-        // After the barrier, this replica has applied all that an earlier leader can have archived.
-        self.barrier()?;
         let (position, time) = end.last;
         let is_ahead = position.index > self.replica.status().applied;
         let is_related = self

@@ -9,7 +9,6 @@ use std::time::Instant;
 use little_raft::StateMachine;
 use little_raft::export::ExportError;
 
-use super::segments::IDLE;
 use super::snapshots::Snapshots;
 use super::{Job, LOOK};
 use crate::clock::{Recorder, Sample};
@@ -41,6 +40,16 @@ impl<'a, M: StateMachine> Writer<'a, M> {
             Some(end) => end,
             None => job.begin(&history)?,
         };
+        Self::resume(job, history, end, former)
+    }
+
+    /// Continues a history after `end`.
+    pub fn resume(
+        job: &'a Job<M>,
+        history: History,
+        end: End,
+        former: &mut Option<Self>,
+    ) -> Result<Self> {
         if job.bucket.find(&history.path())?.is_none() {
             // The parts of an unfinished snapshot may have disappeared along with the record.
             *former = None;
@@ -82,7 +91,7 @@ impl<'a, M: StateMachine> Writer<'a, M> {
     }
 
     /// Archives the offset between the wall clock and cluster time if it has changed.
-    fn record_clock(&mut self) -> Result<()> {
+    pub fn record_clock(&mut self) -> Result<()> {
         let now = Sample::read(|| self.job.replica.time(), self.job.wall);
         for sample in self.clock.observe(now).into_iter().flatten() {
             self.job.bucket.put(&sample.path(self.history.id), &[])?;
@@ -98,7 +107,7 @@ impl<'a, M: StateMachine> Writer<'a, M> {
 
     fn is_segment_due(&self, now: u64) -> bool {
         self.job.replica.status().applied > self.end.last.0.index
-            || now.saturating_sub(self.end.until) >= length(self.job.lags(IDLE))
+            || now.saturating_sub(self.end.until) >= length(self.job.idle_interval())
             || self.job.progress.wanted() > self.end.until
             || self.snapshots.awaits_chain()
     }

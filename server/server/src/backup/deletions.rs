@@ -17,9 +17,9 @@ use prost::Message;
 
 use self::bursts::{Burst, Bursts, Cause};
 use super::PastError;
+use super::past::empty_store;
 use crate::command::Command;
 use crate::command::command::Kind;
-use crate::data_dir::store_file;
 use crate::store::{Store, StoreView};
 
 /// A store that notes what is deleted from it.
@@ -34,13 +34,16 @@ struct Watched {
 pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, PastError> {
     let dir = WorkDir::temporary(&env::temp_dir()).map_err(PastError::Directory)?;
     let _sign = progress::busy("replaying");
-    let watched = Watched {
-        store: Store::open(&store_file(dir.path()))?,
-        since,
-        clock: archive.wall_clock()?,
-        bursts: Bursts::default(),
+    let clock = archive.wall_clock()?;
+    let new = || {
+        Ok(Watched {
+            store: empty_store(&dir)?,
+            since,
+            clock: clock.clone(),
+            bursts: Bursts::default(),
+        })
     };
-    let past = archive.since(since).replay(watched, Moment::Newest)?;
+    let past = archive.since(since).replay(new, Moment::Newest)?;
     let bursts = past.machine().bursts.clone().finish();
     let (from, to, history) = (
         Utc(past.replayed_since().max(since)),

@@ -67,18 +67,19 @@ impl PastArgs {
         };
         let dir = WorkDir::temporary(parent).map_err(PastError::Directory)?;
         let _sign = progress::busy("replaying");
-        let attempt = dir.path().join("store");
-        let new = || {
-            // An attempt with a corrupted snapshot leaves its files behind.
-            if attempt.exists() {
-                fs::remove_dir_all(&attempt)?;
-            }
-            data_dir::make(&attempt)?;
-            Store::open(&store_file(&attempt)).map_err(io::Error::other)
-        };
-        let past = archive.replay_with(new, moment)?;
+        let past = archive.replay(|| empty_store(&dir), moment)?;
         Ok(PastStore { past, _dir: dir })
     }
+}
+
+/// Creates the store for one attempt of a replay, and removes the files of the previous attempt.
+pub(super) fn empty_store(dir: &WorkDir) -> io::Result<Store> {
+    let attempt = dir.path().join("store");
+    if attempt.exists() {
+        fs::remove_dir_all(&attempt)?;
+    }
+    data_dir::make(&attempt)?;
+    Store::open(&store_file(&attempt)).map_err(io::Error::other)
 }
 
 impl PastStore {

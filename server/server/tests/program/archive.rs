@@ -403,6 +403,71 @@ fn interrupt_removes_the_temporary_directory() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn hangup_removes_the_temporary_directory_unless_it_is_ignored() {
+    // This store accepts connections and never responds.
+    let store = TcpListener::bind("127.0.0.1:0").expect("bind");
+    let endpoint = format!("http://{}", store.local_addr().expect("address"));
+    for (disposition, is_ignored) in [
+        ("--default-signal=HUP", false),
+        ("--ignore-signal=HUP", true),
+    ] {
+        let folder = Folder::new();
+        let mut child = Command::new("/usr/bin/env")
+            .args([disposition, env!("CARGO_BIN_EXE_little-raft")])
+            .args(["archive", "get", "key", "--archive-url=s3://bucket"])
+            .env_clear()
+            .env("TMPDIR", &folder.0)
+            .env("AWS_ENDPOINT_URL", &endpoint)
+            .env("AWS_SKIP_SIGNATURE", "true")
+            .spawn()
+            .expect("spawn");
+        let files = || fs::read_dir(&folder.0).expect("list").count();
+        until("the temporary directory", || files() > 0);
+        let pid = Pid::from_child(&child);
+        kill_process(pid, Signal::HUP).expect("signal");
+        if is_ignored {
+            let status = fs::read_to_string(format!("/proc/{}/status", child.id())).expect("read");
+            kill_process(pid, Signal::TERM).expect("signal");
+            let mask = status.lines().find_map(|it| it.strip_prefix("SigIgn:"));
+            let mask = u128::from_str_radix(mask.expect("mask").trim(), 16).expect("hex");
+            assert_eq!(mask & 1, 1, "SIGHUP is no longer ignored");
+        }
+        let code = if is_ignored { 143 } else { 129 };
+        assert_eq!(
+            (child.wait().expect("wait").code(), files()),
+            (Some(code), 0)
+        );
+    }
+}
+
+#[test]
+fn deletions_fall_back_to_an_older_snapshot() {
+    let archive = Archive::new();
+    let often = ["--archive-snapshot-interval=200ms"];
+    let mut server = Server::ours_with(&[&archive.flags()[..], &often].concat());
+    archive.put(&server.client_url, "value");
+    let list = archive.look(&["list"]).unwrap();
+    let folder = format!(
+        "{}/{}/snapshots",
+        archive.url,
+        &after(&list, "history ")[..16]
+    );
+    let snapshots = || {
+        let paths = fs::read_dir(&folder).unwrap().map(|it| it.unwrap().path());
+        // An unfinished upload has a `#` in its name.
+        Vec::from_iter(paths.filter(|it| !it.to_string_lossy().contains('#')))
+    };
+    until("a second snapshot", || snapshots().len() > 1);
+    server.stop();
+    fs::write(snapshots().iter().max().unwrap(), "garbage").unwrap();
+    let deletions = archive
+        .look(&["deletions", "--since", "2100-01-01 00:00"])
+        .unwrap();
+    assert!(deletions.contains("has no deletion"), "{deletions}");
+}
+
+#[test]
 fn the_archive_has_no_key_that_signs_tokens() {
     let folder = Folder::new();
     let url = folder.0.join("archive").display().to_string();

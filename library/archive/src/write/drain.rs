@@ -1,0 +1,43 @@
+//! Archives the remaining writes when a current or former leader stops.
+//!
+//! There may be no quorum, so this only continues a history whose last entry is in this replica's
+//! log. It never opens one. If several members drain at once, only one can create each segment.
+
+use std::thread;
+use std::time::Duration;
+
+use little_raft::StateMachine;
+
+use super::Job;
+use super::writer::Writer;
+use crate::error::Result;
+
+/// The longest pause between two attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+impl<M: StateMachine> Job<M> {
+    /// Retries until the applied entries are archived, or until the task is cancelled.
+    pub(super) fn drain(&self) {
+        let applied = self.replica.status().applied;
+        while !self.progress.has(0, applied)
+            && !self.bucket.cancel.is_cancelled()
+            && self.replica.stopped().is_none()
+        {
+            match self.try_drain(applied) {
+                Ok(()) => return,
+                Err(error) => self.progress.failed(&error),
+            }
+            thread::park_timeout(self.interval().min(RETRY_INTERVAL));
+        }
+    }
+
+    fn try_drain(&self, applied: u64) -> Result<()> {
+        // Without such a history, another member has archived more, or a new snapshot is needed.
+        let Some((history, end)) = self.find_continuable()? else {
+            return Ok(());
+        };
+        let is_behind = end.last.0.index < applied;
+        let mut writer = Writer::resume(self, history, end, &mut None)?;
+        if is_behind { writer.drain() } else { Ok(()) }
+    }
+}
