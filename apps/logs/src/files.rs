@@ -15,7 +15,7 @@ use crate::logs::Logs;
 
 /// The name of the format, and of the group. Its number rises with the format of commands, snapshots and the saved state: the data of an
 /// older version is refused, and not misread.
-pub const FORMAT: &str = "logs-4";
+pub const FORMAT: &str = "logs-5";
 
 const STATE: &str = "state";
 const NEW_STATE: &str = "state.new";

@@ -14,6 +14,8 @@ pub const TIME_MAX: Time = i64::MAX as Time;
 
 /// The most memory that the labels of one stream may take. A file has them beside each line.
 pub const LABELS_BYTES_MAX: usize = 16 << 10;
+/// The reserved label that holds a stream's tenant. Streams of the default tenant do not have it.
+pub const TENANT_LABEL: &str = "__tenant_id__";
 /// Memory that each label takes besides its name and its value.
 const LABEL_BYTES: usize = 80;
 /// Memory that a line takes besides its text and its metadata.

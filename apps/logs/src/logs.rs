@@ -1,8 +1,10 @@
 //! All lines. The same batches in the same order give the same lines: nothing here asks a clock.
 
+mod budget;
 mod read;
 mod repeated;
 
+pub use budget::StreamLimit;
 pub use read::{HasLeft, Part, SelectError};
 
 use std::collections::BTreeSet;
@@ -13,6 +15,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use self::budget::{LabelBudget, TENANT_BYTES_MAX};
 use self::repeated::Seen;
 use crate::chunk::{Chunk, Content};
 use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Line, Record, Time};
@@ -28,10 +31,8 @@ const CHUNK_BYTES: u64 = 16 << 20;
 const CHUNKS_MIN: u64 = 16;
 /// The most names in the metadata of a chunk's lines that are remembered.
 const METADATA_NAMES_MAX: usize = 100;
-/// The memory of the labels of all streams. With more, the oldest chunks go.
-const STREAM_BYTES_MAX: u64 = 128 << 20;
 /// The memory of the labels of the new lines. With more, these become a chunk, so that the labels can go with it.
-const NEW_STREAM_BYTES_MAX: u64 = STREAM_BYTES_MAX / 4;
+const NEW_STREAM_BYTES_MAX: u64 = TENANT_BYTES_MAX / 4;
 
 /// How long lines are kept. Every batch carries this, so that all replicas remove the same lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +58,7 @@ pub struct Logs {
     chunks: OrdMap<u64, Chunk>,
     streams: OrdMap<u32, Stream>,
     numbers: OrdMap<Arc<Labels>, u32>,
-    stream_bytes: u64,
+    budget: LabelBudget,
     /// The batches of the last hour, by name and by the time at which they came.
     names: OrdSet<[u8; 16]>,
     came: OrdSet<(Time, [u8; 16])>,
@@ -79,6 +80,32 @@ struct Stream {
 }
 
 impl Logs {
+    /// Removes the new streams that exceed the label budget from a batch before it is pushed.
+    ///
+    /// # Errors
+    /// If a stream was removed. The rest of the batch can still be pushed.
+    pub fn admit(&self, batch: &mut Batch) -> Result<(), StreamLimit> {
+        let (mut budget, mut admitted) = (self.budget.clone(), BTreeSet::new());
+        let count = batch.streams.len();
+        batch.streams.retain(|(labels, _)| {
+            if self.numbers.contains_key(labels) || admitted.contains(labels) {
+                return true;
+            }
+            let has_room = budget.has_room_for(labels);
+            if has_room {
+                budget.add(labels);
+                admitted.insert(labels.clone());
+            }
+            has_room
+        });
+        if batch.streams.len() == count {
+            return Ok(());
+        }
+        // A retry must not be mistaken for a duplicate of a batch that was stored completely.
+        batch.name = None;
+        Err(StreamLimit)
+    }
+
     /// Adds the lines of a batch, and removes old ones. Returns the new ones: none if the batch was there before.
     pub fn push(&mut self, now: Time, mut batch: Batch, keep: Keep) -> Vec<Line> {
         self.forget_names(now);
@@ -141,7 +168,7 @@ impl Logs {
             None => {
                 let labels = Arc::new(labels);
                 self.last_stream = self.free_stream_number();
-                self.stream_bytes += labels.bytes() as u64;
+                self.budget.add(&labels);
                 self.numbers.insert(Arc::clone(&labels), self.last_stream);
                 let stream = Stream {
                     labels: Arc::clone(&labels),
@@ -209,7 +236,7 @@ impl Logs {
     pub fn expired(&self, now: Time, keep: Keep) -> Option<&(u64, Chunk)> {
         self.chunks.get_min().filter(|(_, chunk)| {
             let is_old = chunk.times.1.saturating_add(keep.age) < now;
-            let are_too_many = self.bytes > keep.bytes || self.stream_bytes > STREAM_BYTES_MAX;
+            let are_too_many = self.bytes > keep.bytes || self.budget.must_evict();
             // The newest one stays, however small the limit is.
             is_old || are_too_many && self.chunks.len() > 1
         })
@@ -226,7 +253,7 @@ impl Logs {
                 if self.streams[number].uses == 0 {
                     let stream = self.streams.remove(number).expect("it is there");
                     self.numbers.remove(&stream.labels);
-                    self.stream_bytes -= stream.labels.bytes() as u64;
+                    self.budget.remove(&stream.labels);
                 }
             }
         }
@@ -239,7 +266,7 @@ impl Logs {
             self.bytes,
             self.last_line,
             self.last_chunk,
-            self.stream_bytes,
+            self.budget.total(),
             self.names.len() as u64,
             self.seen.count() as u64,
         ];
@@ -298,6 +325,7 @@ impl Logs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::line::TENANT_LABEL;
 
     const KEEP: Keep = Keep {
         age: Time::MAX,
@@ -307,11 +335,35 @@ mod tests {
     /// Adds a line to the stream of an app. Returns whether it was taken.
     fn push(logs: &mut Logs, app: String) -> bool {
         let labels = Labels::from_iter([("app".to_owned(), app)]);
-        let batch = Batch {
+        push_labels(logs, labels)
+    }
+
+    fn push_labels(logs: &mut Logs, labels: Labels) -> bool {
+        let mut batch = Batch {
             streams: vec![(labels, vec![Record::default()])],
             ..Batch::default()
         };
-        !logs.push(0, batch, KEEP).is_empty()
+        logs.admit(&mut batch).is_ok() && !logs.push(0, batch, KEEP).is_empty()
+    }
+
+    #[test]
+    fn labels_of_other_tenants_are_rejected_instead_of_evicting_lines() {
+        let mut logs = Logs::default();
+        assert!(push(&mut logs, "victim".to_owned()));
+        let padding = "x".repeat(16_000);
+        let mut push_as = |tenant: String, number: u32| {
+            let labels = [
+                (TENANT_LABEL, tenant),
+                ("app", format!("{number}{padding}")),
+            ];
+            let labels = labels.map(|(name, value)| (name.to_owned(), value));
+            push_labels(&mut logs, Labels::from_iter(labels))
+        };
+        assert!(!(0..9_000).all(|number| push_as("noisy".to_owned(), number)));
+        assert!(push_as("quiet".to_owned(), 0));
+        assert!(!(0..9_000).all(|number| push_as(number.to_string(), 0)));
+        assert!(push_as("noisy".to_owned(), 0));
+        assert_eq!(logs.lines, logs.last_line, "lines were evicted");
     }
 
     #[test]
@@ -334,6 +386,6 @@ mod tests {
         for number in 0..11_000 {
             assert!(push(&mut logs, format!("{number}{padding}")));
         }
-        assert!(logs.stream_bytes <= STREAM_BYTES_MAX);
+        assert!(logs.budget.total() <= TENANT_BYTES_MAX);
     }
 }

@@ -38,6 +38,16 @@ impl Push {
     }
 }
 
+/// The result of a [`Push`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pushed {
+    /// The number of lines that were added.
+    pub lines: u64,
+    /// The index of the batch whose new streams exceeded the label budget, if any. Later batches
+    /// were skipped.
+    pub rejected_batch: Option<usize>,
+}
+
 /// The state machine. New lines are in its memory, and in the log until a chunk of them is in a file.
 pub struct Machine {
     /// The lines.
@@ -79,26 +89,35 @@ impl Machine {
 }
 
 impl StateMachine for Machine {
-    /// How many lines were added.
-    type Response = u64;
+    type Response = Pushed;
     type Snapshot = View;
 
-    fn apply(&mut self, entry: Entry<'_>) -> u64 {
+    fn apply(&mut self, entry: Entry<'_>) -> Pushed {
         let now = entry.time;
         let Ok(push) = postcard::from_bytes::<Push>(entry.command) else {
-            return 0;
+            return Pushed::default();
         };
         let size = self.logs.size();
-        let batches = push.batches.into_iter();
-        let added: Arc<[Line]> = batches
-            .flat_map(|batch| self.logs.push(now, batch, push.keep))
-            .collect();
+        let (mut added, mut rejected_batch) = (Vec::new(), None);
+        for (index, mut batch) in push.batches.into_iter().enumerate() {
+            let admitted = self.logs.admit(&mut batch);
+            // This also applies retention, which frees the budget.
+            added.extend(self.logs.push(now, batch, push.keep));
+            if admitted.is_err() {
+                rejected_batch = Some(index);
+                break;
+            }
+        }
+        let added: Arc<[Line]> = added.into();
         self.has_shrunk |= added.is_empty() && self.logs.size() < size;
         if !added.is_empty() {
             // Perhaps nobody follows.
             let _ = self.news.send(Arc::clone(&added));
         }
-        added.len() as u64
+        Pushed {
+            lines: added.len() as u64,
+            rejected_batch,
+        }
     }
 
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {

@@ -7,6 +7,7 @@ use tokio::io::{
 };
 use tokio::time::timeout;
 
+use crate::logs::StreamLimit;
 use crate::memory::MemoryPermit;
 use crate::port::SILENCE_MAX;
 use crate::service::Service;
@@ -41,13 +42,20 @@ pub async fn serve(
         let frames = timeout(SILENCE_MAX, read_together(&mut stream, &mut permit)).await??;
         let lines = frames.iter().filter(|frame| frame.command == "syslog");
         let batches: Vec<_> = lines
+            .clone()
             .map(|frame| syslog::batch(&frame.data, service.time()))
             .collect();
         if !batches.is_empty() {
             // Without an acknowledgement, the sender connects again and repeats them.
             service.disk.admit().map_err(io::Error::other)?;
             let pushed = service.push(service.command(batches)).await;
-            pushed.map_err(io::Error::other)?;
+            if let Some(rejected) = pushed.map_err(io::Error::other)?.rejected_batch {
+                // Acknowledge the stored messages, so that the sender repeats only the others.
+                let stored = lines.take(rejected);
+                let answers: String = stored.map(answer_to).collect();
+                stream.write_all(answers.as_bytes()).await?;
+                return Err(io::Error::other(StreamLimit));
+            }
         }
         let answers: String = frames.iter().map(answer_to).collect();
         stream.write_all(answers.as_bytes()).await?;

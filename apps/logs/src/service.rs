@@ -19,7 +19,7 @@ use crate::body::BODY_BYTES_MAX;
 use crate::files::{FORMAT, Files};
 use crate::line::{Batch, Line, Time};
 use crate::logs::{HasLeft, Keep, Logs};
-use crate::machine::{Machine, Push};
+use crate::machine::{Machine, Push, Pushed};
 use crate::memory::MemoryBudget;
 use crate::refusal::Refusal;
 use crate::tenant::Tenants;
@@ -171,7 +171,7 @@ impl Service {
     ///
     /// # Errors
     /// If the outcome is not known. The same command can then be sent again.
-    pub async fn push(&self, command: Vec<u8>) -> Result<u64, ProposeError> {
+    pub async fn push(&self, command: Vec<u8>) -> Result<Pushed, ProposeError> {
         let proposed = self.replica.propose_with(command, patiently());
         Ok(proposed.await?.response)
     }

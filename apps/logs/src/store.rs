@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use little_raft::error::ProposeError;
 
 use crate::answer::Refused;
 use crate::line::{Batch, Streams};
+use crate::logs::StreamLimit;
 use crate::memory::MemoryPermit;
 use crate::refusal::Refusal;
 use crate::service::{Service, name};
@@ -15,7 +17,7 @@ use crate::tenant::Tenant;
 /// sent within an hour.
 ///
 /// # Errors
-/// If the lines are too many, the group doesn't answer, and those of `parse`.
+/// If the lines or streams are too many, the group doesn't answer, and those of `parse`.
 pub async fn store(
     service: &Arc<Service>,
     tenant: Tenant,
@@ -29,11 +31,14 @@ pub async fn store(
     let (command, refusal) = prepared.await?;
     if let Some(command) = command {
         permit.grow(command.len()).map_err(Refused::unavailable)?;
-        service.push(command).await.map_err(|error| match error {
+        let pushed = service.push(command).await.map_err(|error| match error {
             // A client would send it again for ever, if it were told that the group is unavailable.
             ProposeError::TooLarge { .. } => Refused::too_large(error),
             _ => Refused::unavailable(error),
         })?;
+        if pushed.rejected_batch.is_some() {
+            return Err(Refused::new(StatusCode::TOO_MANY_REQUESTS, StreamLimit));
+        }
     }
     Ok(refusal)
 }

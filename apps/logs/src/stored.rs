@@ -46,7 +46,9 @@ fn added(machine: &mut Machine, index: u64, bytes: u64) -> u64 {
         },
     };
     let position = Position::new(index, 1);
-    machine.apply(Entry::new(position, 0, &push.to_bytes().into()))
+    machine
+        .apply(Entry::new(position, 0, &push.to_bytes().into()))
+        .lines
 }
 
 /// Ends a batch of entries. It is saved if there were many, and here are many between two indices.

@@ -12,11 +12,10 @@ use axum::http::request::Parts;
 use thiserror::Error;
 
 use crate::answer::Refused;
-use crate::line::{Labels, Streams};
+use crate::line::{Labels, Streams, TENANT_LABEL as LABEL};
 
 /// The header with the tenant IDs, separated by `|`.
 pub const HEADER: HeaderName = HeaderName::from_static("x-scope-orgid");
-const LABEL: &str = "__tenant_id__";
 /// The tenant of syslog and of requests without the header, as in single-tenant Loki.
 const DEFAULT: &str = "fake";
 const ID_BYTES_MAX: usize = 150;

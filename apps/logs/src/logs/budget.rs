@@ -1,0 +1,77 @@
+//! Limits the memory of stream labels, so that one tenant's streams never evict another's lines.
+//!
+//! Chunks mix the lines of all tenants. Evicting them to free labels is therefore only allowed
+//! while there is a single tenant. Otherwise, new streams are rejected.
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::line::{Labels, TENANT_LABEL};
+
+/// The limit for the labels of one tenant's streams.
+pub const TENANT_BYTES_MAX: u64 = 128 << 20;
+/// The limit for all tenants together, because clients can invent tenant IDs.
+const TOTAL_BYTES_MAX: u64 = 2 * TENANT_BYTES_MAX;
+
+/// New streams were rejected because their labels exceed the budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error(
+    "maximum active stream limit exceeded: stream labels may use {} MiB per tenant and {} MiB in \
+     total; lines of new streams were rejected, so reduce the number of labels or label values",
+    TENANT_BYTES_MAX >> 20,
+    TOTAL_BYTES_MAX >> 20
+)]
+pub struct StreamLimit;
+
+/// The memory that the labels of the stored streams use.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct LabelBudget {
+    /// Has no zero values.
+    by_tenant: OrdMap<String, u64>,
+    total: u64,
+}
+
+impl LabelBudget {
+    /// Returns the bytes of all tenants together.
+    pub fn total(&self) -> u64 {
+        self.total
+    }
+
+    /// Returns whether a new stream may be added.
+    pub fn has_room_for(&self, labels: &Labels) -> bool {
+        let used = self.by_tenant.get(tenant(labels)).copied().unwrap_or(0);
+        let (is_only_tenant, bytes) = (used == self.total, labels.bytes() as u64);
+        is_only_tenant || used + bytes <= TENANT_BYTES_MAX && self.total + bytes <= TOTAL_BYTES_MAX
+    }
+
+    /// Returns whether the oldest lines must be removed to free their labels.
+    pub fn must_evict(&self) -> bool {
+        self.by_tenant.len() == 1 && self.total > TENANT_BYTES_MAX
+    }
+
+    /// Accounts for a new stream.
+    pub fn add(&mut self, labels: &Labels) {
+        let bytes = labels.bytes() as u64;
+        if bytes > 0 {
+            *self.by_tenant.entry(tenant(labels).to_owned()).or_default() += bytes;
+            self.total += bytes;
+        }
+    }
+
+    /// Accounts for a removed stream.
+    pub fn remove(&mut self, labels: &Labels) {
+        let (tenant, bytes) = (tenant(labels), labels.bytes() as u64);
+        self.total -= bytes;
+        if let Some(used) = self.by_tenant.get_mut(tenant) {
+            *used -= bytes;
+            if *used == 0 {
+                self.by_tenant.remove(tenant);
+            }
+        }
+    }
+}
+
+fn tenant(labels: &Labels) -> &str {
+    labels.get(TENANT_LABEL).unwrap_or_default()
+}
