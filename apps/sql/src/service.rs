@@ -125,9 +125,14 @@ impl Service {
     /// Waits for a turn to write to a database.
     ///
     /// # Errors
-    /// If others write for too long.
+    /// If others write for too long, or a reader keeps an oversized WAL from being truncated.
     pub fn wait_for_turn(&self, file: &OpenFile) -> Result<Turn, Failure> {
-        self.runtime.block_on(Arc::clone(&file.turns).wait())
+        let turn = self.runtime.block_on(Arc::clone(&file.turns).wait())?;
+        if !file.make_room_in_wal()? {
+            let reason = "the write-ahead log is full until a long-running read ends";
+            return Err(Failure::busy(reason));
+        }
+        Ok(turn)
     }
 
     /// Makes the changes of a transaction on all replicas. With a term, only that term's leader appends them.

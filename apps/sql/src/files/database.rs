@@ -176,8 +176,8 @@ impl Database {
     /// Releases unused WAL space if the database is open.
     pub fn shrink_wal(&self) {
         let file = lock(&self.open).clone();
-        if let Some(file) = file {
-            wal::shrink(&file.stored.path);
+        if let Some(file) = file.filter(|it| wal::can_shrink(&it.stored.path)) {
+            file.pool.if_no_snapshots(|| wal::shrink(&file.stored.path));
         }
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{ErrorKind, Read};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -96,6 +96,20 @@ impl OpenFile {
     /// Returns a number that changes with the schema.
     pub fn schema_version(&self) -> u64 {
         self.schema_version.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether the WAL has room for another write. If it has none, this first retries the
+    /// truncation, because no further change would.
+    ///
+    /// # Errors
+    /// If the size of the WAL cannot be read.
+    pub fn make_room_in_wal(&self) -> io::Result<bool> {
+        let (path, count) = (&self.stored.path, lock(&self.stored.hashes).len() as u32);
+        if !wal::is_overfull(path, count)? {
+            return Ok(true);
+        }
+        wal::enforce_limit(path, count, |age| self.pool.abort_readers(age));
+        Ok(!wal::is_overfull(path, count)?)
     }
 
     /// Reads all pages, and compares them with their checksum. Changes go on meanwhile.

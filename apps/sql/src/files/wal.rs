@@ -2,10 +2,11 @@
 //!
 //! SQLite cannot reuse the WAL while a reader needs an old snapshot, so overlapping readers make it
 //! grow without limit. A replica cannot reject a committed change, so it aborts the readers.
+//! If that does not help, the leader rejects further writes.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::{fs, io, thread};
 
 use apps_group::Seldom;
 
@@ -26,26 +27,47 @@ static FAILURES: Seldom = Seldom::every(Duration::from_secs(60));
 /// Truncates the WAL if it exceeds its limit. `abort_readers` must abort the readers whose snapshot
 /// is older than its argument. If truncation fails, the next change retries it.
 pub fn enforce_limit(database: &Path, page_count: u32, abort_readers: impl Fn(Duration)) {
-    let limit = LIMIT_BYTES.max(u64::from(page_count) * PAGE_BYTES as u64);
     let start = Instant::now();
     // New readers cannot prolong this loop: without further changes, they block no checkpoint, and
     // after a complete checkpoint they no longer use the WAL.
-    truncate_above(database, limit, || {
+    truncate_above(database, limit(page_count), || {
         abort_readers(READER_GRACE);
         thread::sleep(Duration::from_millis(1));
         start.elapsed() < TIMEOUT
     });
 }
 
-/// Releases the space of a WAL that has grown, unless it is in use.
+/// Returns whether the WAL exceeds twice its limit.
+///
+/// # Errors
+/// If its size cannot be read.
+pub fn is_overfull(database: &Path, page_count: u32) -> io::Result<bool> {
+    Ok(size(database)? > 2 * limit(page_count))
+}
+
+/// Returns whether [`shrink`] has space to release.
+pub fn can_shrink(database: &Path) -> bool {
+    size(database).is_ok_and(|size| size > RETAINED_BYTES)
+}
+
+/// Releases the space of a WAL that has grown. No transaction may hold a snapshot: truncation
+/// rewrites the WAL header, so SQLite would treat the snapshot as outdated and reject its writes.
 pub fn shrink(database: &Path) {
     truncate_above(database, RETAINED_BYTES, || false);
+}
+
+fn limit(page_count: u32) -> u64 {
+    LIMIT_BYTES.max(u64::from(page_count) * PAGE_BYTES as u64)
+}
+
+fn size(database: &Path) -> io::Result<u64> {
+    Ok(fs::metadata(beside(database, "-wal"))?.len())
 }
 
 /// Errors are only logged, because a failed checkpoint leaves all changes in the WAL.
 fn truncate_above(database: &Path, limit: u64, should_retry: impl Fn() -> bool) {
     let truncate = || -> Result<(), PagesError> {
-        if fs::metadata(beside(database, "-wal"))?.len() <= limit {
+        if size(database)? <= limit {
             return Ok(());
         }
         let connection = pages::open(database)?;

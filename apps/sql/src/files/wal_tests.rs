@@ -10,7 +10,7 @@ use crate::files::view::View;
 use crate::state::catalog::DEFAULT;
 use crate::state::tests::{Replica, small};
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, ask, code};
+use crate::statements::session_tests::{Database, ask, code, pipeline};
 
 const REWRITE: &str = "REPLACE INTO t (rowid, x) VALUES (1, randomblob(3000000))";
 
@@ -129,4 +129,43 @@ fn wal_shrinks_once_its_readers_are_gone() {
         assert!(start.elapsed() < Duration::from_secs(60));
         database.service.state.databases.shrink_wals();
     }
+}
+
+#[test]
+fn shrinking_does_not_invalidate_a_current_snapshot() {
+    let database = Database::new();
+    let mut session = database.session();
+    let insert = "INSERT INTO t VALUES (zeroblob(9000000))";
+    for sql in [insert, "BEGIN", "SELECT count(*) FROM t"] {
+        assert_eq!(code(&mut session, sql), None);
+    }
+    database.service.state.databases.shrink_wals();
+    for sql in ["INSERT INTO t VALUES (1)", "COMMIT"] {
+        assert_eq!(code(&mut session, sql), None);
+    }
+}
+
+#[test]
+fn writes_are_rejected_while_an_uninterruptible_reader_pins_an_overfull_wal() {
+    let database = Database::new();
+    // The pool does not know this connection, so it cannot be aborted.
+    let reader = database.client();
+    let reader = reader.connection.lock().unwrap();
+    let insert = "INSERT INTO t VALUES (1)";
+    assert_eq!(code(&mut database.session(), insert), None);
+    reader.execute_batch("BEGIN").unwrap();
+    reader.query_row("SELECT x FROM t", [], |_| Ok(())).unwrap();
+    // SQLite ignores the zeros, and this is much faster than writing that many pages.
+    let path = beside(&database.file().stored.path, "-wal");
+    let wal = fs::File::options().write(true).open(path).unwrap();
+    wal.set_len(65 << 20).unwrap();
+
+    assert_eq!(code(&mut database.session(), insert), Some("SQLITE_BUSY"));
+    let call = || database.send("POST", "/v2/pipeline", pipeline(&[insert]));
+    assert_eq!(call().0, 503);
+    assert_eq!(database.rows(), [1]);
+    reader.execute_batch("ROLLBACK").unwrap();
+    assert_eq!(call().0, 200);
+    assert_eq!(database.rows(), [1, 1]);
+    assert!(wal_bytes(&database) < 1 << 20);
 }

@@ -20,14 +20,19 @@ pub fn hash(token: &str) -> [u8; 32] {
     Sha256::digest(token).into()
 }
 
+/// Returns whether the request carries the operator's token.
+pub fn has_operator_token(site: &Site, headers: &HeaderMap) -> bool {
+    let token = site.options.token.as_deref().map(hash);
+    token.is_some() && token == given(headers)
+}
+
 /// Lets only the operator through.
 pub async fn for_operator(
     State(site): State<Arc<Site>>,
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
-    let token = site.options.token.as_deref().map(hash);
-    if token.is_some() && token != given(request.headers()) {
+    if site.options.token.is_some() && !has_operator_token(&site, request.headers()) {
         let text = "this call needs the token of `--token-file`, in the header `Authorization: Bearer TOKEN`";
         return Err(Failure::new("AUTH_REJECTED", text));
     }

@@ -53,7 +53,37 @@ pub async fn cursor(
 /// If it is no such JSON.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     let unreadable = |error| Failure::invalid(format!("the request can't be read: {error}"));
-    serde_json::from_slice(body).map_err(unreadable)
+    // `libsql_hrana` borrows base64 strings from the input, which fails if they contain escapes.
+    let retry = |error| match body.contains(&b'\\') {
+        true => serde_json::from_slice(&unescape_base64(body)),
+        false => Err(error),
+    };
+    serde_json::from_slice(body)
+        .or_else(retry)
+        .map_err(unreadable)
+}
+
+/// Returns equivalent JSON in which no character of the base64 alphabet is escaped.
+fn unescape_base64(mut json: &[u8]) -> Vec<u8> {
+    let decode = |hex: [u8; 2]| {
+        let byte = u8::from_str_radix(str::from_utf8(&hex).ok()?, 16).ok()?;
+        (byte.is_ascii_alphanumeric() || b"+/=".contains(&byte)).then_some(byte)
+    };
+    let mut plain = Vec::with_capacity(json.len());
+    loop {
+        let (byte, length) = match *json {
+            [] => return plain,
+            [b'\\', b'/', ..] => (Some(b'/'), 2),
+            [b'\\', b'u', b'0', b'0', high, low, ..] => (decode([high, low]), 6),
+            [b'\\', _, ..] => (None, 2),
+            _ => (None, 1),
+        };
+        match byte {
+            Some(byte) => plain.push(byte),
+            None => plain.extend_from_slice(&json[..length]),
+        }
+        json = &json[length..];
+    }
 }
 
 /// Returns the answer to a call that has succeeded.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
@@ -23,6 +23,7 @@ use crate::files::database::Database;
 use crate::files::directory::{create_unfinished, free_bytes};
 use crate::files::pages::PAGE_BYTES;
 use crate::files::view::View;
+use crate::http::access::has_operator_token;
 use crate::http::pipes::{SILENCE, written_by};
 use crate::http::{Site, upload};
 
@@ -41,9 +42,12 @@ pub async fn catch_up(
 
 /// Sends a database as it is now.
 pub async fn save(
+    State(site): State<Arc<Site>>,
     Extension(database): Extension<Arc<Database>>,
+    headers: HeaderMap,
 ) -> Result<impl IntoResponse, Failure> {
-    let permit = database.traffic.wait_for_backup().await;
+    let is_operator = has_operator_token(&site, &headers);
+    let permit = database.traffic.start_backup(is_operator)?;
     let view = spawn_blocking(move || database.open().and_then(View::open)).await??;
     // With the length, nobody takes an answer that ends early for the whole file. That of a damaged one does.
     let length = u64::from(view.count) * PAGE_BYTES as u64;

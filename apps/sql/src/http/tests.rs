@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
+use axum::http::request::Builder;
 use futures_util::{StreamExt, stream};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -14,6 +15,7 @@ use tokio::time::timeout;
 use tower::ServiceExt;
 
 use crate::failure::Failure;
+use crate::http::SiteOptions;
 use crate::statements::client::Caller;
 use crate::statements::session_tests::{Database, code, pipeline};
 use crate::statements::streams::Streams;
@@ -157,4 +159,32 @@ fn unknown_read_consistency_is_rejected() {
         let request = request.body(pipeline(&["SELECT 1"]).into()).unwrap();
         assert_eq!(database.answer(request).0, status, "{values:?}");
     }
+}
+
+#[test]
+fn slow_backups_make_further_ones_fail_but_do_not_block_the_operator() {
+    let (operator, tenant) = ("the-token-of-the-operator", "the-token-of-the-tenant");
+    let database = Database::with(SiteOptions {
+        token: Some(operator.to_owned()),
+        ..SiteOptions::default()
+    });
+    let insert = "INSERT INTO t VALUES (zeroblob(2000000))";
+    assert_eq!(code(&mut database.session(), insert), None);
+    let send = |request: Builder, token: &str, body: String| {
+        let request = request.header("authorization", format!("Bearer {token}"));
+        let request = request.body(Body::from(body)).unwrap();
+        let response = database.pages.clone().oneshot(request);
+        let response = async { timeout(Duration::from_secs(30), response).await };
+        let response = database.runtime.block_on(response);
+        response.expect("the request hangs").unwrap()
+    };
+    let configure = Request::post("/v1/namespaces/default/config");
+    let config = format!(r#"{{"token":"{tenant}"}}"#);
+    assert_eq!(send(configure, operator, config).status(), 200);
+
+    let backup = |token| send(Request::get("/file"), token, String::new());
+    let unread = [tenant; 4].map(backup);
+    assert!(unread.iter().all(|it| it.status() == 200));
+    assert_eq!(backup(tenant).status(), 503);
+    assert_eq!(backup(operator).status(), 200);
 }

@@ -33,13 +33,16 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::failure::Failure;
+
 /// The number of quick reads of one database that run at a time. As many connections wait for them.
 pub const READERS: usize = 2;
 
 /// The most threads for the new sessions of one database. The rest are for other databases.
 const THREADS: usize = 256;
 
-/// The limit on concurrent backups of one database. Each can need the database's size on disk.
+/// The limit on concurrent backups of one database, separately for the operator and for other
+/// clients. Each can need the database's size on disk.
 const BACKUPS: usize = 4;
 
 /// The queues and statistics that the clients of one database share.
@@ -50,6 +53,7 @@ pub struct Traffic {
     pub readers: Semaphore,
     threads: Arc<Semaphore>,
     backups: Arc<Semaphore>,
+    operator_backups: Arc<Semaphore>,
     /// The permit for the one upload that may run.
     pub upload: Arc<Semaphore>,
     /// The statements that have run here.
@@ -63,6 +67,7 @@ impl Default for Traffic {
             readers: Semaphore::new(READERS),
             threads: Arc::new(Semaphore::new(THREADS)),
             backups: Arc::new(Semaphore::new(BACKUPS)),
+            operator_backups: Arc::new(Semaphore::new(BACKUPS)),
             upload: Arc::new(Semaphore::new(1)),
             statistics: Arc::default(),
         }
@@ -76,9 +81,18 @@ impl Traffic {
         permit.expect("nobody closes it")
     }
 
-    /// Waits until another backup of this database may start. The backup keeps the permit.
-    pub async fn wait_for_backup(&self) -> OwnedSemaphorePermit {
-        let permit = Arc::clone(&self.backups).acquire_owned().await;
-        permit.expect("the semaphore is never closed")
+    /// Returns a permit that the backup keeps until it ends.
+    ///
+    /// # Errors
+    /// If too many backups of this database are running.
+    pub fn start_backup(&self, is_operator: bool) -> Result<OwnedSemaphorePermit, Failure> {
+        let backups = match is_operator {
+            true => &self.operator_backups,
+            false => &self.backups,
+        };
+        Arc::clone(backups).try_acquire_owned().map_err(|_| {
+            let text = format!("{BACKUPS} backups of this database are running; try again later");
+            Failure::new("SQLITE_BUSY", text)
+        })
     }
 }

@@ -8,7 +8,7 @@ use rusqlite::Connection;
 use crate::files::open::OpenFile;
 use crate::files::turns::lock;
 use crate::statements::READERS;
-use crate::statements::client::{Client, Watched, end_snapshot, set_read_only};
+use crate::statements::client::{Client, Watched, end_snapshot, has_snapshot, set_read_only};
 
 /// No connection is used again after this time. A new one learns what `ANALYZE` has found.
 const AGE_MAX: Duration = Duration::from_secs(60);
@@ -68,6 +68,19 @@ impl Pool {
             {
                 end_snapshot(&connection);
             }
+        }
+    }
+
+    /// Runs `work` unless a session holds a snapshot or is running a statement. No session can take
+    /// a snapshot until `work` returns.
+    pub fn if_no_snapshots(&self, work: impl FnOnce()) {
+        let all = lock(&self.all_readers);
+        let connections = Vec::from_iter(all.iter().filter_map(|(it, _)| it.upgrade()));
+        let idle = connections
+            .iter()
+            .map(|connection| connection.try_lock().ok().filter(|it| !has_snapshot(it)));
+        if let Some(_guards) = idle.collect::<Option<Vec<_>>>() {
+            work();
         }
     }
 

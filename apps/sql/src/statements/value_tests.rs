@@ -127,3 +127,17 @@ fn infinite_reals_are_returned_as_numbers() {
         assert!(String::from_utf8_lossy(&response).contains(&expected.join(",")));
     }
 }
+
+#[test]
+fn blobs_may_contain_json_escapes() {
+    let database = Database::new();
+    let blob = r#"{"type":"blob","base64":"\/\u002B\u002f\u0041AA\u003d\u003D"}"#;
+    let text = r#"{"type":"text","value":"\\/\\u002B\u0022\u005c"}"#;
+    let statement = format!(r#"{{"sql":"SELECT hex(?), ?","args":[{blob},{text}]}}"#);
+    for endpoint in ENDPOINTS {
+        let response = execute(&database, endpoint, &statement);
+        for expected in [r#""FFEFC000""#, r#""\\/\\u002B\"\\""#] {
+            assert!(response.contains(expected), "{response}");
+        }
+    }
+}
