@@ -221,28 +221,36 @@ fn a_directory_that_cant_be_recovered_is_named() {
     soon(&three[0].client_url, &["put", "key", "again"]);
     three.iter_mut().for_each(Server::kill);
     let dir = three[0].flag("--data-dir");
-    let files = [
+    let files: [(&str, &[usize], i32, &str); 4] = [
         (
             "raft/identity",
-            8,
+            &[8],
             1,
             "identity has format version 99, and this program reads version 3",
         ),
-        ("raft/identity", 20, 3, "identity is damaged at byte 0"),
-        ("raft/manifest", 0, 3, "manifest is damaged at byte 0"),
+        ("raft/identity", &[20], 3, "identity is damaged at byte 0"),
+        // Either of the manifest's two slots is enough.
+        (
+            "raft/manifest",
+            &[0, 4096],
+            3,
+            "manifest is damaged at byte 0",
+        ),
         (
             "raft/0000000000000001.log",
-            70,
+            &[70],
             3,
             "0000000000000001.log is damaged at byte 64",
         ),
     ];
-    for (file, at, code, said) in files {
+    for (file, offsets, code, said) in files {
         let path = Path::new(&dir).join(file);
         let sound = fs::read(&path).expect("it is there");
         let mut other = sound.clone();
-        // A byte of a checksum may be 99 already.
-        other[at] = if sound[at] == 99 { 98 } else { 99 };
+        for &at in offsets {
+            // A byte of a checksum may be 99 already.
+            other[at] = if sound[at] == 99 { 98 } else { 99 };
+        }
         fs::write(&path, &other).expect("it is written");
         let before = contents(Path::new(&dir));
         for word in [&[][..], WORD] {
