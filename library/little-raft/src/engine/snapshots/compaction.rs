@@ -84,7 +84,9 @@ impl Compaction {
     pub fn stored(&mut self, index: u64) {
         self.stored = index;
         let tail = index.saturating_sub(self.config.tail_entries);
-        let tail = tail.max(self.mark_before(self.config.tail_bytes));
+        // The tail only saves followers a snapshot, so it must not keep a full disk full.
+        let free_bytes = self.free_bytes.unwrap_or(u64::MAX);
+        let tail = tail.max(self.mark_before(self.config.tail_bytes.min(free_bytes)));
         self.free = self.free.max(tail.min(index));
     }
 
@@ -207,6 +209,14 @@ mod tests {
             match_index: 0,
             snapshot_bytes: snapshot_bytes as u64,
         })
+    }
+
+    #[test]
+    fn tail_is_no_larger_than_the_free_space() {
+        let mut log = new();
+        log.free_bytes = Some(MIB as u64);
+        let cut = apply(&mut log, 1..=50, MIB, None);
+        assert_eq!(cut, 48);
     }
 
     #[test]
