@@ -19,7 +19,8 @@ def used(three):
     figures = []
     for replica, process in sorted(three.processes.items()):
         memory = pathlib.Path(f"/proc/{process}/status").read_text().split("VmRSS:")[1].split()[0]
-        disk = subprocess.run(["du", "-sm", "--exclude=reserve", f"{three.dir.name}/{replica}"], capture_output=True, check=True).stdout
+        # du fails if a file is deleted while it runs, but still prints the total.
+        disk = subprocess.run(["du", "-sm", "--exclude=reserve", f"{three.dir.name}/{replica}"], capture_output=True).stdout
         figures.append((int(memory) >> 10, int(disk.split()[0])))
     return figures
 
