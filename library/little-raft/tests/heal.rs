@@ -11,12 +11,14 @@ use std::time::Duration;
 use std::{fs, io};
 
 use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
+use little_raft::builtin::WalStorage;
 use little_raft::error::{StartError, StopReason, StorageError};
 use little_raft::event::Event;
 use little_raft::heal::{Damage, HealError, Healing};
 use little_raft::members::Role;
 use little_raft::recovery::inspect_group;
-use little_raft::{Builder, MemberChange, Replica};
+use little_raft::storage::{Bootstrap, Write};
+use little_raft::{Builder, MemberChange, Replica, ReplicaId, Storage};
 
 /// The first command. Its bytes are found in the log by this text.
 const FIRST: &str = "the first command";
@@ -557,6 +559,30 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
         assert!(matches!(reason, StopReason::Damaged(_)), "{reason}");
         stop([replica]);
     }
+}
+
+#[test]
+fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
+    let dir = Dir::new("heal-failed-write");
+    let mut storage = WalStorage::new(dir.0.join("log")).without_threads();
+    let bootstrap = Bootstrap {
+        cluster: 1,
+        replica: ReplicaId(1),
+        directory_id: 1,
+        initial_members: Vec::new(),
+    };
+    storage.open(&bootstrap).expect("opens");
+    fs::remove_dir_all(&dir.0).expect("deletes");
+    // A write with a base triggers the upkeep, which fails to create the next segment.
+    let writes = [Write {
+        number: 1,
+        hard_state: Default::default(),
+        base: Some(Box::default()),
+        entries: [].into(),
+    }];
+    storage.append(&writes).expect("the segment is still open");
+    let error = storage.append(&writes).expect_err("the log is closed");
+    assert!(matches!(error, StorageError::Damaged(_)), "{error}");
 }
 
 #[test]

@@ -44,6 +44,17 @@ struct Open {
     check_failed: bool,
 }
 
+impl Open {
+    /// Converts a failed write. A missing directory can make a write fail before the periodic check
+    /// detects it, and must still count as a lost disk.
+    fn failure(&self, error: AppendError) -> StorageError {
+        match self.wal.check_files() {
+            Err(ReadError::Damaged(damage)) => StorageError::Damaged(damage.to_string().into()),
+            _ => error.into(),
+        }
+    }
+}
+
 impl WalStorage {
     /// A storage in this directory, which is made if it does not exist.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
@@ -125,13 +136,21 @@ impl Storage for WalStorage {
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
         let open = self.opened();
         if open.low {
-            open.low = open.wal.maintenance()?.low_space;
+            open.low = open
+                .wal
+                .maintenance()
+                .map_err(|it| open.failure(it))?
+                .low_space;
         }
         if writes.is_empty() {
             return Ok(Space { low: open.low });
         }
         let batch: Vec<&Write> = writes.iter().collect();
-        open.low = open.wal.append(&batch)?.low_space;
+        open.low = open
+            .wal
+            .append(&batch)
+            .map_err(|it| open.failure(it))?
+            .low_space;
         let entries = writes.iter().flat_map(|write| write.entries.iter());
         open.since_upkeep += entries.map(Entry::bytes).sum::<usize>();
         let drops_head = writes.iter().any(|write| write.base.is_some());
@@ -155,7 +174,7 @@ impl Storage for WalStorage {
         }
         open.upkeep.run_with_checkpoint();
         // An empty append reports an earlier failure of the upkeep, without any I/O.
-        open.wal.append(&[])?;
+        open.wal.append(&[]).map_err(|it| open.failure(it))?;
         Ok(())
     }
 
