@@ -7,9 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use little_raft::builtin::WalStorage;
-use little_raft::status::State;
-use little_raft::{Bytes, Entry, Replica, StateMachine, Status};
+use little_raft::cluster::ReplicaId;
+use little_raft::internals::WalStorage;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::status::{State, Status};
+use little_raft::{Context, Replica};
 use little_raft_wal::{Disk, DiskFile, DiskLock, RealDisk};
 use serde_json::{Value, json};
 
@@ -54,7 +56,7 @@ pub fn be_replica_if_asked() {
 fn serve_as_witness(id: u64, members: &str, dir: &Path) {
     let replica = Replica::builder(id)
         .members((1..).zip(members.split(',')))
-        .witnesses([id])
+        .bootstrap(|it| it.witnesses = vec![id.into()])
         .data_dir(dir)
         .start_witness()
         .expect("the witness starts");
@@ -69,15 +71,15 @@ fn serve(id: u64, members: &str, dir: &Path, record_bytes: u64, witness: Option<
     let disk = Arc::new(CountingDisk(flushes.clone()));
     let replica = Replica::<Counter>::builder(id)
         .members((1..).zip(members.split(',')))
-        .witnesses(witness)
+        .bootstrap(|it| it.witnesses.extend(witness.map(ReplicaId)))
         .data_dir(dir)
-        .record_bytes(record_bytes)
+        .options(|it| it.recorder_bytes = record_bytes)
         .storage(WalStorage::on(
             disk,
             dir,
             little_raft_wal::Options::default(),
         ))
-        .start(Counter(0))
+        .start(|| Counter(0))
         .expect("the replica starts");
     let background = Arc::new(AtomicBool::new(false));
     for line in io::stdin().lock().lines() {
@@ -200,13 +202,17 @@ fn probe(replica: &Replica<Counter>) -> Value {
 
 struct Counter(u64);
 
-impl StateMachine for Counter {
+impl RawStateMachine for Counter {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _: Entry<'_>) -> u64 {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
         self.0 += 1;
-        self.0
+        Ok(self.0)
     }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {

@@ -4,7 +4,8 @@ use std::io::stderr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use little_raft::{Builder, Replica, StateMachine};
+use little_raft::raw::RawStateMachine;
+use little_raft::{Builder, Replica};
 use little_raft_archive::{Archive, ArchiveError, Archiver, Settings, Status};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -18,9 +19,9 @@ const LOG_BYTES: usize = 128 << 20;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The archive that a replica writes while it leads. The default is none. Cheap to clone.
-pub struct Archiving<M: StateMachine>(Option<(Archive, Arc<Archiver<M>>)>);
+pub struct Archiving<M: RawStateMachine>(Option<(Archive, Arc<Archiver<M>>)>);
 
-impl<M: StateMachine> Archiving<M> {
+impl<M: RawStateMachine> Archiving<M> {
     pub(crate) fn start(
         archive: Option<(Archive, Settings)>,
         replica: &Replica<M>,
@@ -30,7 +31,7 @@ impl<M: StateMachine> Archiving<M> {
         };
         show_warnings();
         let archiver = archive.write(replica, settings)?;
-        let own = archive.of_cluster(replica.cluster_id());
+        let own = archive.of_cluster(replica.status().cluster_id);
         Ok(Self(Some((own, Arc::new(archiver)))))
     }
 
@@ -60,23 +61,23 @@ impl<M: StateMachine> Archiving<M> {
     }
 }
 
-impl<M: StateMachine> Default for Archiving<M> {
+impl<M: RawStateMachine> Default for Archiving<M> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<M: StateMachine> Clone for Archiving<M> {
+impl<M: RawStateMachine> Clone for Archiving<M> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
 /// Lets the replica of a durable machine keep a longer log.
-pub(crate) fn keep_log<M: StateMachine>(replica: Builder<M>) -> Builder<M> {
+pub(crate) fn keep_log<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
     replica
-        .snapshot_entries(u64::MAX)
-        .snapshot_bytes(LOG_BYTES..=LOG_BYTES)
+        .options(|it| it.snapshot_entries = u64::MAX)
+        .options(|it| it.snapshot_bytes = LOG_BYTES..=LOG_BYTES)
 }
 
 /// Prints on the standard error what the archiver says.

@@ -14,9 +14,11 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use bytes::Bytes;
+use little_raft::Replica;
 use little_raft::error::ProposeError;
+use little_raft::raw::RawStateMachine;
+use little_raft::request::ProposeOptions;
 use little_raft::status::StatusWatch;
-use little_raft::{ProposeOptions, Replica, StateMachine};
 use thiserror::Error;
 
 use self::cluster::Reports;
@@ -72,7 +74,7 @@ impl DiskSpace {
 
     /// Connects the monitor to the started replica, whose state machine must forward leader queries
     /// to [`answer`](Self::answer).
-    pub fn attach<M: StateMachine>(&self, replica: &Replica<M>) {
+    pub fn attach<M: RawStateMachine>(&self, replica: &Replica<M>) {
         self.0.has_started.store(true, Relaxed);
         tokio::spawn(self.clone().report_pauses(replica.watch_status()));
         tokio::spawn(self.clone().coordinate(replica.clone()));
@@ -148,7 +150,7 @@ impl State {
 ///
 /// # Errors
 /// Those of [`Replica::propose_with`].
-pub async fn propose<M: StateMachine>(
+pub async fn propose<M: RawStateMachine>(
     replica: &Replica<M>,
     command: impl Into<Bytes>,
     options: ProposeOptions,

@@ -45,8 +45,8 @@ pub use web::WebOptions;
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The options of each command: it may take the time of [`PATIENCE`].
-pub fn patiently() -> little_raft::ProposeOptions {
-    little_raft::ProposeOptions::new().within(PATIENCE)
+pub fn patiently() -> little_raft::request::ProposeOptions {
+    little_raft::request::ProposeOptions::new().within(PATIENCE)
 }
 
 /// Ends a program. An error is printed for people.

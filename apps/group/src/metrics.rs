@@ -1,6 +1,6 @@
 //! Numbers for Prometheus.
 
-use little_raft::Status;
+use little_raft::status::Status;
 
 /// The `Content-Type` of a page with such numbers.
 pub const METRICS_TYPE: &str = "text/plain; version=0.0.4";

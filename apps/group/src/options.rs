@@ -3,7 +3,8 @@
 use std::error::Error;
 use std::path::PathBuf;
 
-use little_raft::{Builder, Replica, StateMachine};
+use little_raft::raw::RawStateMachine;
+use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
 use tokio::net::TcpListener;
 
@@ -66,7 +67,7 @@ impl ReplicaOptions {
     ///
     /// # Errors
     /// If the replica can't start.
-    pub fn start<M: StateMachine>(
+    pub fn start<M: RawStateMachine>(
         &self,
         name: &str,
         machine: M,
@@ -78,7 +79,7 @@ impl ReplicaOptions {
     ///
     /// # Errors
     /// If the replica can't start.
-    pub fn start_with<M: StateMachine>(
+    pub fn start_with<M: RawStateMachine>(
         &self,
         name: &str,
         machine: M,

@@ -6,10 +6,11 @@ use std::os::unix::process::CommandExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, io, process, thread};
 
+use little_raft::Replica;
 use little_raft::error::StopReason;
 use little_raft::heal::Damage;
+use little_raft::raw::RawStateMachine;
 use little_raft::status::StatusWatch;
-use little_raft::{Replica, StateMachine};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
@@ -29,7 +30,7 @@ pub fn is_stopping() -> bool {
 ///
 /// # Errors
 /// If signals can't be heard.
-pub fn end_process_with<M: StateMachine>(
+pub fn end_process_with<M: RawStateMachine>(
     replica: &Replica<M>,
     archiving: &Archiving<M>,
     options: &ReplicaOptions,
@@ -49,7 +50,7 @@ pub fn end_process_with<M: StateMachine>(
         tell_of_leadership(replica.watch_status());
         archiving.stop();
         // This waits until its files are closed.
-        let reason = replica.stop().wait().err().or(replica.stopped());
+        let reason = replica.stop().wait().err().or(replica.status().stopped);
         end(&options, state, &reason.unwrap_or(StopReason::Requested));
     });
     Ok(())

@@ -3,7 +3,8 @@
 use std::error::Error;
 use std::time::Duration;
 
-use little_raft::{Client, MemberChange};
+use little_raft::Client;
+use little_raft::cluster::MemberChange;
 
 use crate::PATIENCE;
 use crate::options::member;

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 use little_raft_archive::time::Utc;
 use little_raft_archive::{Archive, ArchiveError, Moment, Past};
 use tempfile::TempDir;
@@ -18,7 +18,7 @@ pub const REPLAY: &str = "replay-";
 const SNAPSHOTS_MAX: usize = 3;
 
 /// The state machine of an app.
-pub trait Restorable: StateMachine + Sized {
+pub trait Restorable: RawStateMachine + Sized {
     /// The name with which its group is [started](crate::ReplicaOptions::start).
     const GROUP: &str;
 

@@ -5,9 +5,9 @@ use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use little_raft::recovery::Restoration;
 use little_raft_archive::args::{AccessArgs, MomentArgs};
 use little_raft_archive::{HistoryId, Moment, WorkDir};
+use little_raft_tools::restore::Restoration;
 
 use crate::options::{ALONE, member};
 use crate::replay::{ReplayError, Replayed, Restorable};

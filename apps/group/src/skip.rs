@@ -3,7 +3,8 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-use little_raft::skip::{EntryId, skip_entry};
+use little_raft::error::EntryId;
+use little_raft_tools::skip::skip_entry;
 
 /// The options of the command `skip`.
 #[derive(clap::Args, Clone, Debug)]

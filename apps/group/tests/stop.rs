@@ -9,7 +9,8 @@ use std::{env, io, thread};
 
 use apps_group::ReplicaOptions;
 use clap::Parser;
-use little_raft::{Entry, StateMachine};
+use little_raft::Context;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 
 /// With this variable, the test is the inner one. Its value is the data directory.
 const INNER: &str = "APPS_GROUP_INNER_TEST";
@@ -22,11 +23,17 @@ struct Options {
 
 struct Nothing;
 
-impl StateMachine for Nothing {
+impl RawStateMachine for Nothing {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = ();
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _: Entry<'_>) {}
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<()> {
+        Ok(())
+    }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok(Vec::new())

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use apps_group::ReplicaOptions;
 use little_raft::Builder;
-use little_raft::builtin::WalStorage;
+use little_raft::internals::WalStorage;
 use little_raft_wal::{Options, RealDisk};
 use tokio::time::sleep;
 
@@ -32,7 +32,9 @@ pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machi
         ..Options::default()
     };
     let storage = WalStorage::on(Arc::new(RealDisk), &options.data_dir, sizes);
-    replica.storage(storage).snapshot_bytes(GROWTH_BYTES)
+    replica
+        .storage(storage)
+        .options(|it| it.snapshot_bytes = GROWTH_BYTES)
 }
 
 /// Replaces the snapshots of each backlog that is gone, as long as the replica runs.

@@ -7,8 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use apps_group::{DiskSpace, Restorable};
 use bytes::Bytes;
-use little_raft::state_machine::Question;
-use little_raft::{Entry, Snapshot, StateMachine};
+use little_raft::Context;
+use little_raft::internals::to_unix_nanos;
+use little_raft::raw::{Bytes, Encoding, InMemory, Question, RawStateMachine, Snapshot};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -118,20 +119,24 @@ impl Machine {
     }
 }
 
-impl StateMachine for Machine {
+impl RawStateMachine for Machine {
+    type Kind = InMemory;
+    type Command = Bytes;
     /// A number, or nothing if there is no such job for this client.
     type Response = Option<u64>;
     type Snapshot = View;
 
-    fn apply(&mut self, entry: Entry<'_>) -> Option<u64> {
-        let now = entry.time;
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<Option<u64>> {
+        let now = to_unix_nanos(context.time);
         self.jobs.advance(now);
-        let command = postcard::from_bytes(entry.command).ok();
+        let command = postcard::from_bytes(&command).ok();
         let answer = command.and_then(|command| carry_out(&mut self.jobs, now, command));
         let sum = self.digest.rotate_left(7) ^ answer.unwrap_or(u64::MAX);
         self.digest = sum.wrapping_mul(0x9E37_79B9_7F4A_7C15);
         self.publish();
-        answer
+        Ok(answer)
     }
 
     fn wake_at(&self) -> Option<Time> {

@@ -5,8 +5,12 @@ use std::sync::Arc;
 
 use apps_group::DiskSpace;
 use bytes::Bytes;
-use little_raft::state_machine::{LibraryState, Question};
-use little_raft::{Entry, Position, Snapshot, StateMachine};
+use little_raft::Context;
+use little_raft::internals::to_unix_nanos;
+use little_raft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, Question,
+    RawStateMachine, Snapshot,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
 
@@ -88,14 +92,18 @@ impl Machine {
     }
 }
 
-impl StateMachine for Machine {
+impl RawStateMachine for Machine {
+    type Kind = Durable;
+    type Command = Bytes;
     type Response = Pushed;
     type Snapshot = View;
 
-    fn apply(&mut self, entry: Entry<'_>) -> Pushed {
-        let now = entry.time;
-        let Ok(push) = postcard::from_bytes::<Push>(entry.command) else {
-            return Pushed::default();
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<Pushed> {
+        let now = to_unix_nanos(context.time);
+        let Ok(push) = postcard::from_bytes::<Push>(&command) else {
+            return Ok(Pushed::default());
         };
         let size = self.logs.size();
         let (mut added, mut rejected_batch) = (Vec::new(), None);
@@ -114,12 +122,37 @@ impl StateMachine for Machine {
             // Perhaps nobody follows.
             let _ = self.news.send(Arc::clone(&added));
         }
-        Pushed {
+        Ok(Pushed {
             lines: added.len() as u64,
             rejected_batch,
-        }
+        })
     }
 
+    fn snapshot(&self) -> io::Result<View> {
+        Ok(View(self.logs.clone()))
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut logs: Logs = postcard::from_bytes(&read(snapshot)?).map_err(io::Error::other)?;
+        let old = self.files.begin_anew();
+        self.replaced.get_or_insert_default().extend(old);
+        logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))
+            // The files of a failed attempt would take the space that the next one needs.
+            .inspect_err(|_| self.files.begin_anew().iter().for_each(|it| it.remove()))?;
+        self.logs = logs;
+        Ok(())
+    }
+
+    fn answer(&self, question: &Question) -> Bytes {
+        self.disk.answer(question)
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.logs.digest())
+    }
+}
+
+impl DurableStateMachine for Machine {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         if self.logs.has_new_chunk() {
             let Self { logs, files, .. } = self;
@@ -144,31 +177,8 @@ impl StateMachine for Machine {
         Ok(())
     }
 
-    fn durable(&self) -> Option<(Position, LibraryState)> {
-        Some(self.saved.clone())
-    }
-
-    fn snapshot(&self) -> io::Result<View> {
-        Ok(View(self.logs.clone()))
-    }
-
-    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        let mut logs: Logs = postcard::from_bytes(&read(snapshot)?).map_err(io::Error::other)?;
-        let old = self.files.begin_anew();
-        self.replaced.get_or_insert_default().extend(old);
-        logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))
-            // The files of a failed attempt would take the space that the next one needs.
-            .inspect_err(|_| self.files.begin_anew().iter().for_each(|it| it.remove()))?;
-        self.logs = logs;
-        Ok(())
-    }
-
-    fn answer(&self, question: &Question) -> Bytes {
-        self.disk.answer(question)
-    }
-
-    fn digest(&self) -> Option<u64> {
-        Some(self.logs.digest())
+    fn durable(&self) -> (Position, LibraryState) {
+        self.saved.clone()
     }
 }
 

@@ -8,8 +8,9 @@ use std::thread;
 use std::time::Duration;
 
 use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, Started, patiently};
+use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError, StartError};
-use little_raft::{Replica, Status};
+use little_raft::status::Status;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
 use tokio::task::spawn_blocking;
@@ -98,7 +99,7 @@ impl Service {
 
     /// Applies retention while new lines are rejected, because it only runs as part of a push.
     async fn expire_while_full(self: Arc<Self>) {
-        while self.replica.stopped().is_none() {
+        while self.replica.status().stopped.is_none() {
             tokio::time::sleep(FULL_DISK_INTERVAL).await;
             let has_expired = |logs: Logs| logs.expired(self.time(), self.keep).is_some();
             if self.disk.is_full() && self.own_logs().await.is_ok_and(has_expired) {

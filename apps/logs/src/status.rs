@@ -15,7 +15,7 @@ use crate::service::Service;
 /// Returns 200 and the leader's id if this replica can serve a query now, and 503 otherwise.
 pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, Refused> {
     let probe = || async {
-        let barrier = service.replica.read_barrier().await;
+        let barrier = service.replica.read(|_| ()).await;
         barrier.map_err(|error| error.to_string())?;
         let leader = service.status().leader;
         leader.ok_or_else(|| "no leader is known".to_owned())

@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use little_raft::state_machine::LibraryState;
-use little_raft::{Bytes, Entry, Position, Snapshot, StateMachine};
+use little_raft::Context;
+use little_raft::raw::{Bytes, LibraryState, Position, RawStateMachine, Snapshot};
 use little_raft_sim::SimDisk;
 
 use crate::files::Files;

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, patiently};
+use little_raft::Replica;
+use little_raft::cluster::ReplicaId;
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::status::StatusWatch;
-use little_raft::{Replica, ReplicaId};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -118,7 +119,7 @@ impl Service {
     /// # Errors
     /// If the group doesn't answer.
     pub fn catch_up(&self) -> Result<(), Failure> {
-        let caught_up = self.replica.read_barrier().wait();
+        let caught_up = self.replica.read(|_| ()).wait();
         caught_up.map_err(Failure::no_leader)
     }
 
@@ -232,7 +233,7 @@ impl Service {
 async fn pass_barriers(replica: Replica<Machine>, mut waiting: mpsc::UnboundedReceiver<Reader>) {
     let mut readers = Vec::new();
     while waiting.recv_many(&mut readers, usize::MAX).await > 0 {
-        let passed = replica.read_barrier().await;
+        let passed = replica.read(|_| ()).await;
         // A reader may have left.
         readers
             .drain(..)

@@ -134,7 +134,7 @@ impl WallClock {
     }
 
     /// Returns what the wall clock showed at a cluster time, such as
-    /// [`Entry::time`](little_raft::Entry::time).
+    /// [`Entry::time`](little_raft::Context::time).
     pub fn at(&self, cluster: u64) -> SystemTime {
         moment(self.sample_at(cluster).wall)
     }

@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use little_raft::error::{ReadError, RecoverError};
-use little_raft::export::ExportError;
+use little_raft::error::ReadError;
+use little_raft_tools::RecoverError;
 
 use crate::time::Utc;
 use crate::{Contents, HistoryId};
@@ -164,10 +164,7 @@ pub enum ArchiveError {
     /// The directory of a restored replica can't be made.
     #[error(transparent)]
     Directory(#[from] RecoverError),
-    /// The replica gives no entries, or no snapshot.
-    #[error(transparent)]
-    Export(#[from] ExportError),
-    /// The replica can't confirm what is committed.
+    /// The replica cannot export entries or a snapshot, or confirm what is committed.
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The writer has to look at the archive again, and goes on from what it finds.

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use little_raft::ReplicaId;
+use little_raft::cluster::ReplicaId;
 use little_raft_core::codec_struct;
 
 use crate::Archive;
@@ -168,7 +168,7 @@ impl Bucket {
 }
 
 impl Archive {
-    /// Opens a history for a group that is about to be [recovered](little_raft::recovery::recover_group). Its revisions begin `headroom` above
+    /// Opens a history for a group that is about to be [recovered](little_raft_tools::recover::recover_group). Its revisions begin `headroom` above
     /// `revision`, and above those of all other histories.
     ///
     /// A group without revisions needn't call this. Its [`Archiver`](crate::Archiver) opens a history by itself.

@@ -1,6 +1,6 @@
 //! The log of a history is a chain of segments. Each has the entries of about half a second.
 
-use little_raft::Position;
+use little_raft::raw::Position;
 use little_raft::storage::Entry;
 use little_raft_core::codec_struct;
 

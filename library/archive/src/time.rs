@@ -7,6 +7,14 @@ use chrono::{DateTime, NaiveDateTime};
 
 const ADVICE: &str =
     "write it like '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00', or '10m ago'";
+use little_raft::Replica;
+use little_raft::internals::to_unix_nanos;
+use little_raft::raw::RawStateMachine;
+
+/// Returns the cluster's time at this replica, in nanoseconds since 1970.
+pub(crate) fn cluster_time<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
+    to_unix_nanos(replica.status().time)
+}
 
 /// Reads a moment such as `2026-12-20 03:12:07`, `2026-12-20T05:12:07.25+02:00` or `10m ago`. Without a zone, it is in UTC.
 ///

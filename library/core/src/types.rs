@@ -86,8 +86,6 @@ pub enum EntryKind {
     Command,
     /// The payload is a [`Membership`]. It is in force from this entry on (Raft, section 6).
     Membership,
-    /// The payload is several commands. They are applied with nothing between them.
-    Commands,
     /// The payload belongs to a client's session, which applies each command once however often it is retried (Raft,
     /// section 8).
     Session,

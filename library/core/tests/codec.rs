@@ -83,7 +83,6 @@ impl Any {
             EntryKind::Noop,
             EntryKind::Command,
             EntryKind::Membership,
-            EntryKind::Commands,
             EntryKind::Session,
             EntryKind::Digest,
         ];

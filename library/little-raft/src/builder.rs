@@ -6,34 +6,37 @@ mod cluster;
 mod healing;
 mod joining;
 
+use little_raft_engine::raw::Kind;
 use std::marker::PhantomData;
-use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use little_raft_core::{Config, Identity, Leases, Member, Message, ReplicaId, Timing};
+use little_raft_core::{Config, Identity, Member, Message, ReplicaId, Timing};
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
 
 use crate::clock;
-use crate::cluster::Cluster;
-use crate::engine::{ApplierConfig, EngineConfig};
-use crate::error::StartError;
-use crate::event::{Event, Listener, Observer};
 use crate::heal::Healing;
 use crate::heal::keeper::MarkKeeper;
-use crate::identity::{cluster_id, is_bootstrapped_by, random};
-#[cfg(feature = "wal")]
-use crate::record::RecordFiles;
+use crate::options::{BootstrapOptions, Options};
+#[cfg(feature = "internals")]
+use crate::partition::Partition;
+use crate::random::random;
+#[cfg(feature = "recorder")]
+use crate::recorder::RecordFiles;
 use crate::replica::Replica;
 use crate::runtime::{Keepers, RecordKeeper, Runtime};
-use crate::skip::Notes;
-use crate::state_machine::StateMachine;
-use crate::storage::Storage;
-use crate::testing::Partition;
+use crate::skip_notes::Notes;
+use crate::transport::Cluster;
+use crate::witness::Witness;
+use little_raft_engine::error::{StartError, StorageError};
+use little_raft_engine::event::{Event, Listener, Observer};
+use little_raft_engine::identity::{cluster_id, is_bootstrapped_by};
+use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
+use little_raft_engine::storage::Storage;
+use little_raft_engine::{ApplierConfig, EngineConfig};
 
-impl<M: StateMachine> Replica<M> {
+impl<M: RawStateMachine> Replica<M> {
     /// Begins to describe the replica called `id` of a group.
     pub fn builder(id: impl Into<ReplicaId>) -> Builder<M> {
         Builder::new(id.into())
@@ -45,32 +48,26 @@ impl<M: StateMachine> Replica<M> {
 pub struct Builder<M> {
     id: ReplicaId,
     members: Vec<Member>,
-    witnesses: Vec<ReplicaId>,
     /// The members belong to a group to join, which may have other initial members.
     joins: bool,
     /// The address of the member that is asked to accept this replica.
     join_at: Option<String>,
     /// Where peers reach this replica, if it may be another address than the recorded one.
     address: Option<String>,
-    cluster_id: Option<u64>,
-    token: String,
+    bootstrap: BootstrapOptions,
+    options: Options,
     data_dir: Option<PathBuf>,
     heals: bool,
     healing: Option<Healing>,
-    /// An empty initial member waits for all the others.
-    waits_for_all: bool,
     listen: Vec<String>,
     #[cfg(feature = "net")]
     tls: Option<Tls>,
     timing: Timing,
-    leases: Option<Leases>,
-    cache_bytes_max: Option<usize>,
-    #[cfg(feature = "wal")]
-    record_bytes: u64,
     engine: EngineConfig,
     applier: ApplierConfig,
     storage: Option<Box<dyn Storage>>,
     cluster: Option<Box<dyn Cluster>>,
+    #[cfg(feature = "internals")]
     partition: Option<Partition>,
     listener: Option<Listener>,
     adjust: Option<Box<dyn FnOnce(&mut Config) + Send>>,
@@ -81,33 +78,28 @@ pub struct Builder<M> {
 const PIECE_BYTES: usize = 512 << 10;
 const PIECE_BYTES_MIN: usize = 1 << 10;
 
-impl<M: StateMachine> Builder<M> {
+impl<M: RawStateMachine> Builder<M> {
     fn new(id: ReplicaId) -> Self {
         Self {
             id,
             members: Vec::new(),
-            witnesses: Vec::new(),
             joins: false,
             join_at: None,
             address: None,
-            cluster_id: None,
-            token: String::new(),
+            bootstrap: BootstrapOptions::default(),
+            options: Options::default(),
             data_dir: None,
             heals: true,
             healing: None,
-            waits_for_all: false,
             listen: Vec::new(),
             #[cfg(feature = "net")]
             tls: None,
             timing: Timing::default(),
-            leases: None,
-            cache_bytes_max: None,
-            #[cfg(feature = "wal")]
-            record_bytes: 64 << 20,
             engine: EngineConfig::default(),
             applier: ApplierConfig::default(),
             storage: None,
             cluster: None,
+            #[cfg(feature = "internals")]
             partition: None,
             listener: None,
             adjust: None,
@@ -125,13 +117,6 @@ impl<M: StateMachine> Builder<M> {
     {
         let members = members.into_iter();
         self.members = members.map(|(id, at)| Member::voter(id, at)).collect();
-        self
-    }
-
-    /// Names the members that are [witnesses](crate::Witness); default: none. The same on every replica. A group needs one
-    /// full replica at least, and gains from witnesses only with two or more.
-    pub fn witnesses<I: Into<ReplicaId>>(mut self, ids: impl IntoIterator<Item = I>) -> Self {
-        self.witnesses = ids.into_iter().map(I::into).collect();
         self
     }
 
@@ -183,18 +168,6 @@ impl<M: StateMachine> Builder<M> {
         self.members(members)
     }
 
-    /// The cluster to join; [`Replica::cluster_id`] of any member tells it. Needed with a cluster of your own.
-    pub fn cluster_id(mut self, id: u64) -> Self {
-        self.cluster_id = Some(id);
-        self
-    }
-
-    /// Keeps clusters with the same members apart; default: empty. The same on every replica.
-    pub fn cluster_token(mut self, token: impl Into<String>) -> Self {
-        self.token = token.into();
-        self
-    }
-
     /// Keeps the log and the snapshots in this directory; default: `little-raft-<id>`. For the built-in storage only.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(dir.into());
@@ -209,7 +182,7 @@ impl<M: StateMachine> Builder<M> {
 
     /// Encrypts what replicas say to each other, and accepts only those with the right certificate. The same on every replica.
     /// For the built-in cluster only. [`Tls`] needs the feature `tls`; `library/examples/tls.rs` shows how to use it.
-    #[cfg(feature = "net")]
+    #[cfg(feature = "tls")]
     pub fn tls(mut self, certificates: Tls) -> Self {
         self.tls = Some(certificates);
         self
@@ -221,136 +194,31 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
-    /// Serves reads on the leader without a round of heartbeats, on the word of a majority: each follower promises to
-    /// help no other candidate for an election timeout, at most for `longest`. Only safe while no two clocks of the group
-    /// differ by more than `drift` in that time; a replica that starts helps no candidate for `longest`. The same on
-    /// every replica; off by default. On Linux, time counts while a machine is suspended; where a host pauses its virtual
-    /// machines their clocks stand still, and leases are not safe.
+    /// Changes limits and other settings that rarely need tuning.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let builder = builder();
-    /// use std::time::Duration;
-    ///
-    /// let (longest, drift) = (Duration::from_millis(400), Duration::from_millis(1));
-    /// let replica = builder.lease_reads(longest, drift).start(Counter::default())?;
-    /// let total = replica.read(|counter| counter.0).wait()?;
-    /// # assert_eq!(total, 0);
+    /// let replica = builder
+    ///     .options(|options| options.timeout = std::time::Duration::from_secs(30))
+    ///     .start(Counter::default)?;
     /// # Ok(())
     /// # }
     /// ```
-    pub fn lease_reads(mut self, longest: Duration, drift: Duration) -> Self {
-        self.leases = Some(Leases { longest, drift });
+    pub fn options(mut self, change: impl FnOnce(&mut Options)) -> Self {
+        change(&mut self.options);
         self
     }
 
-    /// How long a proposal, a session's registration or a read may take; default: 5 s. `Duration::MAX` for as long as it needs.
-    /// Only [`read_stale`](Replica::read_stale) has no limit.
-    /// A proposal that a leader may have by then ends as [`Unknown`](crate::error::ProposeError::Unknown): it may yet be applied.
-    ///
-    /// [`ProposeOptions::within`](crate::ProposeOptions::within) gives one proposal another time, and
-    /// [`MemberChange::within`](crate::MemberChange::within) a change of members.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.engine.timeout = timeout;
+    /// Changes how the replica bootstraps or joins a cluster, in the same way as
+    /// [`options`](Self::options).
+    pub fn bootstrap(mut self, change: impl FnOnce(&mut BootstrapOptions)) -> Self {
+        change(&mut self.bootstrap);
         self
     }
 
-    /// How large the log may get before a snapshot takes its place, in bytes: as large as the last snapshot, but within these bounds;
-    /// default: 16 MiB to 1 GiB. So a large state is not written again for a few commands, and a start doesn't take too long.
-    ///
-    /// A durable machine takes no snapshots. The greatest size is then how much of the log is kept for followers that lag; default:
-    /// 64 MiB.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let builder = builder();
-    /// let replica = builder.snapshot_bytes(1 << 20..=256 << 20).start(Counter::default())?;
-    /// # assert_eq!(replica.propose("+").wait()?, 1);
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn snapshot_bytes(mut self, bytes: RangeInclusive<usize>) -> Self {
-        let (least, greatest) = bytes.into_inner();
-        self.applier.snapshot_bytes = (least, greatest);
-        self.engine.tail_bytes = greatest as u64;
-        self
-    }
-
-    /// Takes a snapshot after so many applied commands, if that comes first; default: never. (Of a durable machine: how many commands
-    /// its log keeps for followers that lag, if those are fewer bytes; default: 10,000.)
-    pub fn snapshot_entries(mut self, count: u64) -> Self {
-        self.applier.snapshot_entries = count;
-        self.engine.tail_entries = count;
-        self
-    }
-
-    /// Keeps less log than the usual 1 GiB for a follower that is catching up. Tests make a follower need a snapshot by this.
-    #[doc(hidden)]
-    pub fn held_log_max(mut self, bytes: u64) -> Self {
-        self.engine.held_bytes_max = bytes;
-        self
-    }
-
-    /// Sends snapshots to followers no faster than so many bytes a second, all together; default: as fast as they go.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # use little_raft::Replica;
-    /// # use little_raft::builtin::MemoryCluster;
-    /// # use little_raft::builtin::MemoryStorage;
-    /// let replica = Replica::builder(1)
-    ///     .members([(1, "10.0.0.1:7001")])
-    /// #   .storage(MemoryStorage::new()).cluster(MemoryCluster::new().link(1))
-    ///     .snapshot_rate(10 << 20) // leaves most of a gigabit to clients
-    ///     .start(Counter::default())?;
-    /// # assert_eq!(replica.propose("+").wait()?, 1);
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn snapshot_rate(mut self, bytes_per_second: u64) -> Self {
-        self.engine.snapshot_rate = Some(bytes_per_second);
-        self
-    }
-
-    /// How often the leader has all replicas compare [digests](StateMachine::digest) of their state machines; default: 20
-    /// seconds. Each time costs an entry, and one more for each replica; in an idle group, nothing is compared or written.
-    /// `Duration::MAX` for never.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # use little_raft::Replica;
-    /// # use little_raft::builtin::MemoryCluster;
-    /// # use little_raft::builtin::MemoryStorage;
-    /// let replica = Replica::builder(1)
-    ///     .members([(1, "10.0.0.1:7001")])
-    /// #   .storage(MemoryStorage::new()).cluster(MemoryCluster::new().link(1))
-    ///     .digest_interval(Duration::from_millis(10))
-    ///     .start(Counter::default())?; // whose `digest` gives one
-    /// while replica.status().last_matching_digest == 0 {
-    ///     replica.propose("+1").wait()?; // goes on while they compare
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn digest_interval(mut self, interval: Duration) -> Self {
-        self.engine.digest_interval = interval;
-        self
-    }
-
-    /// How much is kept of the [record](crate::record) of this replica, in bytes; default: 64 MiB. With 0, there is none. With a
-    /// storage of your own there is one only if [`data_dir`](Self::data_dir) says where.
-    #[cfg(feature = "wal")]
-    pub fn record_bytes(mut self, bytes: u64) -> Self {
-        self.record_bytes = bytes;
-        self
-    }
-
-    /// Remembers in a storage of your own.
+    /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
     pub fn storage(mut self, storage: impl Storage) -> Self {
         self.storage = Some(Box::new(storage));
         self
@@ -359,12 +227,6 @@ impl<M: StateMachine> Builder<M> {
     /// Talks through a cluster of your own.
     pub fn cluster(mut self, cluster: impl Cluster) -> Self {
         self.cluster = Some(Box::new(cluster));
-        self
-    }
-
-    /// Lets this partition cut the replica off from its group: for tests and demonstrations.
-    pub fn partition(mut self, partition: &Partition) -> Self {
-        self.partition = Some(partition.clone());
         self
     }
 
@@ -402,49 +264,53 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
-    /// How many bytes of commands may be on their way into the log; default: 64 MiB. Beyond that, commands are refused as
-    /// [`Busy`](crate::error::ProposeError::Busy). The same on every replica.
+    /// Starts the replica with a state machine that lives in memory.
     ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let builder = builder();
-    /// let replica = builder
-    ///     .uncommitted_max(1 << 20)
-    ///     .cache_max(1 << 20)
-    ///     .start(Counter::default())?; // on a small machine
-    /// # assert_eq!(replica.propose("+").wait()?, 1);
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn uncommitted_max(mut self, bytes: usize) -> Self {
-        self.engine.proposals_bytes_max = bytes;
-        self
-    }
-
-    /// How many bytes of the newest entries are kept in memory; default: 32 MiB. Followers that need older ones get them from the
-    /// disk.
-    pub fn cache_max(mut self, bytes: usize) -> Self {
-        self.cache_bytes_max = Some(bytes);
-        self
-    }
-
-    /// Changes the algorithm's settings, for the library's own tests.
-    #[doc(hidden)]
-    pub fn adjust(mut self, adjust: impl FnOnce(&mut Config) + Send + 'static) -> Self {
-        self.adjust = Some(Box::new(adjust));
-        self
-    }
-
-    /// Starts the replica: opens its storage, brings `machine` to the state that is remembered, joins the cluster.
-    ///
-    /// If its log is damaged, this blocks for some seconds, while it asks its group to let it [heal](crate::heal).
+    /// `factory` returns the initial state, which must be the same on all replicas. The library
+    /// then restores the latest snapshot and replays the log. It calls `factory` again after a
+    /// repair.
     ///
     /// # Errors
-    /// When the description contradicts itself or what is remembered, or when storage, cluster or machine fail. Each
-    /// error says what to do.
-    pub fn start(mut self, mut machine: M) -> Result<Replica<M>, StartError> {
+    /// If the settings are invalid or contradict the data directory, or if the storage, the
+    /// transport or the state machine fails.
+    pub fn start(
+        self,
+        mut factory: impl FnMut() -> M + Send + 'static,
+    ) -> Result<Replica<M>, StartError>
+    where
+        M: RawStateMachine<Kind = InMemory>,
+    {
+        self.launch(move |_| Ok(factory()))
+    }
+
+    /// Starts the replica with a state machine that stores its state on disk.
+    ///
+    /// `open` opens or creates the state in the given directory, which the library owns. It must
+    /// return [`StorageError::Damaged`] if the state is corrupt. The library then moves the
+    /// directory aside, calls `open` again and fetches the state from another replica. Any other
+    /// error leaves the directory untouched.
+    ///
+    /// # Errors
+    /// As for [`start`](Self::start), and those of `open`.
+    pub fn start_durable(
+        self,
+        mut open: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
+    ) -> Result<Replica<M>, StartError>
+    where
+        M: DurableStateMachine,
+    {
+        self.launch(move |dir| {
+            std::fs::create_dir_all(dir)?;
+            open(dir)
+        })
+    }
+
+    fn launch(
+        mut self,
+        mut factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
+    ) -> Result<Replica<M>, StartError> {
         self.check()?;
+        let mut machine = factory(&self.chosen_data_dir().join("state"))?;
         self.complete_healing();
         let record = self.record_keeper();
         let notes = self
@@ -461,12 +327,15 @@ impl<M: StateMachine> Builder<M> {
             );
         }
         let has_hosts = self.cluster.is_none();
+        #[cfg_attr(not(feature = "internals"), expect(unused_mut))]
         let mut cluster = self.take_cluster(&identity, is_recovered)?;
+        #[cfg(feature = "internals")]
         if let Some(partition) = self.partition.take() {
             cluster = partition.wrap(cluster);
         }
-        let config = self.config(&identity, cluster.max_message_bytes());
-        self.engine.random = crate::identity::random() as u32;
+        let is_durable = M::Kind::durable(&machine).is_some();
+        let config = self.config(&identity, is_durable, cluster.max_message_bytes());
+        self.engine.random = crate::random::random() as u32;
         let begun = opening.begin(machine, config, self.engine, self.applier, clock::now())?;
         let command_bytes_max = cluster.max_message_bytes()
             - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);
@@ -479,9 +348,9 @@ impl<M: StateMachine> Builder<M> {
             mark,
         };
         let runtime = Runtime::start(begun, cluster, observer, piece_bytes, keepers)?;
-        let replica = Replica::new(runtime, command_bytes_max, identity.cluster, has_hosts);
+        let replica = Replica::new(runtime, command_bytes_max, has_hosts);
         #[cfg(feature = "net")]
-        replica.answer_callers(crate::client::answer);
+        replica.answer_callers(crate::serving::answer);
         Ok(replica)
     }
 
@@ -506,27 +375,32 @@ impl<M: StateMachine> Builder<M> {
     fn cluster_to_found(&self, storage: &dyn Storage) -> (u64, Vec<Member>) {
         // If it can't be read, opening the storage says so, and why.
         let recorded = storage.identity().ok().flatten();
-        match recorded.filter(|it| is_bootstrapped_by(it, &self.token, &self.members)) {
+        match recorded.filter(|it| is_bootstrapped_by(it, &self.bootstrap.token, &self.members)) {
             Some(identity) => (identity.cluster, identity.initial_members),
-            None => (cluster_id(&self.token, &self.members), self.members.clone()),
+            None => (
+                cluster_id(&self.bootstrap.token, &self.members),
+                self.members.clone(),
+            ),
         }
     }
 
-    fn config(&mut self, identity: &Identity, message_bytes_max: usize) -> Config {
+    fn config(
+        &mut self,
+        identity: &Identity,
+        is_durable: bool,
+        message_bytes_max: usize,
+    ) -> Config {
         let mut config = Config::new(identity);
         config.timing = self.timing;
-        config.leases = self.leases;
+        self.options
+            .configure(is_durable, &mut config, &mut self.engine, &mut self.applier);
         config.seed = random();
         config.asks_for_renewal = self.heals;
-        if self.waits_for_all {
+        if self.bootstrap.wait_for_all {
             config.bootstrap_wait = healing::FOR_EVER;
         }
-        config.witness = M::is_witness();
+        config.witness = M::Kind::IS_WITNESS;
         config.message_bytes_max = config.message_bytes_max.min(message_bytes_max / 2);
-        config.uncommitted_bytes_max = self.engine.proposals_bytes_max;
-        if let Some(bytes) = self.cache_bytes_max {
-            config.cache_bytes_max = bytes;
-        }
         if let Some(adjust) = self.adjust.take() {
             adjust(&mut config);
         }
@@ -535,10 +409,11 @@ impl<M: StateMachine> Builder<M> {
 
     /// Returns the keeper of this replica's record, if it has one.
     fn record_keeper(&self) -> Option<RecordKeeper> {
-        #[cfg(feature = "wal")]
-        if self.record_bytes > 0 && self.has_data_dir() {
+        #[cfg(feature = "recorder")]
+        if self.options.recorder_bytes > 0 && self.has_data_dir() {
             let disk = Arc::new(little_raft_wal::RealDisk);
-            let mut files = RecordFiles::new(disk, &self.chosen_data_dir(), self.record_bytes);
+            let mut files =
+                RecordFiles::new(disk, &self.chosen_data_dir(), self.options.recorder_bytes);
             return Some(Box::new(move |part| files.keep(&part)));
         }
         None
@@ -560,7 +435,7 @@ impl<M: StateMachine> Builder<M> {
         let dir = self.chosen_data_dir();
         #[cfg(feature = "wal")]
         {
-            Ok(Box::new(match M::is_witness() {
+            Ok(Box::new(match M::Kind::IS_WITNESS {
                 true => crate::builtin::WalStorage::for_witness(dir),
                 false => crate::builtin::WalStorage::new(dir),
             }))
@@ -570,5 +445,48 @@ impl<M: StateMachine> Builder<M> {
             let _ = dir;
             Err(StartError::LeftOut("storage (feature `wal`)"))
         }
+    }
+}
+
+impl Builder<Witness> {
+    /// Starts the replica as a [`Witness`], without a state machine.
+    ///
+    /// # Errors
+    /// As for [`start`](Self::start).
+    pub fn start_witness(self) -> Result<Replica<Witness>, StartError> {
+        self.launch(|_| Ok(Witness(())))
+    }
+}
+
+/// Hooks for this project's own tests.
+#[cfg(feature = "internals")]
+impl<M: RawStateMachine> Builder<M> {
+    /// Starts a state machine of any kind, such as the simulator's wrappers.
+    ///
+    /// # Errors
+    /// As for [`start`](Self::start).
+    pub fn start_any(
+        self,
+        mut factory: impl FnMut() -> M + Send + 'static,
+    ) -> Result<Replica<M>, StartError> {
+        self.launch(move |_| Ok(factory()))
+    }
+
+    /// Lets `partition` disconnect the replica from its cluster.
+    pub fn partition(mut self, partition: &Partition) -> Self {
+        self.partition = Some(partition.clone());
+        self
+    }
+
+    /// Limits the log that is held for a follower that is catching up. Defaults to 1 GiB.
+    pub fn held_log_max(mut self, bytes: u64) -> Self {
+        self.engine.held_bytes_max = bytes;
+        self
+    }
+
+    /// Changes the settings of the algorithm.
+    pub fn adjust(mut self, adjust: impl FnOnce(&mut Config) + Send + 'static) -> Self {
+        self.adjust = Some(Box::new(adjust));
+        self
     }
 }

@@ -8,7 +8,7 @@ use little_raft_core::Now;
 const BEGINNING: u64 = 3_600_000_000_000;
 
 /// Reads both clocks.
-pub(crate) fn now() -> Now {
+pub fn now() -> Now {
     let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     Now {
         monotonic: monotonic(),

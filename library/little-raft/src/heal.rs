@@ -29,7 +29,6 @@
 //! # }
 //! ```
 
-mod error;
 #[cfg(all(feature = "wal", feature = "net"))]
 mod fetch;
 pub(crate) mod keeper;
@@ -41,14 +40,15 @@ mod repair;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use little_raft_core::Identity;
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
 
-pub use self::error::HealError;
-use crate::error::{StartError, StopReason, StorageError};
+pub use little_raft_engine::error::HealError;
+use little_raft_engine::error::{StartError, StopReason, StorageError};
+pub use little_raft_engine::event::Repair;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -185,20 +185,6 @@ impl fmt::Display for Damage {
         let (Self::Log(text) | Self::State(text) | Self::Differs(text)) = self;
         f.write_str(text.split_once("; ").map_or(text, |(found, _)| found))
     }
-}
-
-/// One repair of a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Repair {
-    /// The damage or the loss.
-    pub cause: String,
-    /// When it was found.
-    pub began: SystemTime,
-    /// When the member was whole again. `None` until then.
-    pub ended: Option<SystemTime>,
-    /// The folder to which the old data was moved. It is removed at the end, unless the state had differed.
-    pub old_data: Option<PathBuf>,
 }
 
 /// Lets the next reads of this file come from the disk, and not from the system's memory. Only Linux can do that. A file that can't be

@@ -6,12 +6,12 @@
 //! ```no_run
 //! use std::io::{self, Read};
 //!
-//! use little_raft::{Entry, Replica, StateMachine};
+//! use little_raft::{Context, RawStateMachine, Replica};
 //!
 //! #[derive(Default)]
 //! struct Counter(u64);
 //!
-//! impl StateMachine for Counter {
+//! impl RawStateMachine for Counter {
 //!     type Response = u64;
 //!     type Snapshot = Vec<u8>;
 //!
@@ -54,59 +54,46 @@
 //! the replica (`runtime/raft_thread.rs`); that thread steps the algorithm and those who wait for it (`engine/engine.rs`); the
 //! log's thread makes it durable (`engine/log_writer.rs`); and the applier answers it (`engine/applier.rs`).
 
+pub mod cluster;
+pub mod config;
+pub mod error;
+pub mod heal;
+#[cfg(feature = "internals")]
+pub mod internals;
+pub mod raw;
+pub mod request;
+pub mod status;
+pub mod storage;
+pub mod testing;
+
 mod builder;
-pub mod builtin;
+mod builtin;
 #[cfg(feature = "net")]
 mod client;
 mod clock;
-pub mod cluster;
-#[doc(hidden)]
-pub mod engine;
-pub mod error;
-pub mod event;
-pub mod export;
-pub mod heal;
-mod identity;
-pub mod members;
-mod pending;
-mod proposal;
-mod read;
-pub mod record;
-#[cfg(feature = "wal")]
-pub mod recovery;
+#[cfg(feature = "internals")]
+mod export;
+mod members;
+mod options;
+#[cfg(feature = "internals")]
+mod partition;
+mod random;
+#[cfg(feature = "recorder")]
+mod recorder;
 mod replica;
 mod runtime;
-mod session;
-pub mod skip;
-pub mod state_machine;
-pub mod status;
-mod stopwatch;
-pub mod storage;
-pub mod testing;
-#[cfg(feature = "serde")]
-pub mod typed;
+#[cfg(feature = "net")]
+mod serving;
+mod shared_status;
+mod skip_notes;
+mod transport;
 mod witness;
 
-pub use bytes::Bytes;
-pub use little_raft_core::{Codec, Position, ReplicaId, Timing};
+pub use little_raft_engine::pending::Pending;
+pub use little_raft_engine::{Context, StateMachine};
 
 pub use builder::Builder;
 #[cfg(feature = "net")]
 pub use client::Client;
-#[doc(inline)]
-pub use cluster::Cluster;
-#[doc(inline)]
-pub use members::MemberChange;
-pub use pending::Pending;
-pub use proposal::{Command, Committed, ProposeOptions};
-pub use read::Stale;
 pub use replica::Replica;
-pub use session::{Once, Session};
-#[doc(inline)]
-pub use state_machine::{Entry, Snapshot, StateMachine};
-#[doc(inline)]
-pub use status::Status;
-pub use stopwatch::{Stopwatch, Times};
-#[doc(inline)]
-pub use storage::Storage;
-pub use witness::Witness;
+pub use transport::Cluster;

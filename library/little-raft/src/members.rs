@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use little_raft_core::{Change, ReplicaId, Timing};
-pub use little_raft_core::{Member, Membership, Role};
+use little_raft_core::{Member, Role};
 
-use crate::error::MembersError;
+use little_raft_engine::error::MembersError;
 
 /// Changes of a group's members, made all together or not at all; see
 /// [`Replica::change_members`](crate::Replica::change_members).
@@ -156,7 +156,7 @@ impl MemberChange {
     }
 
     /// All replicas use these timeouts from now on, also those that are added later.
-    pub fn set_timing(self, timing: Timing) -> Self {
+    pub(crate) fn set_timing(self, timing: Timing) -> Self {
         self.with(Change::SetTiming(timing))
     }
 

@@ -4,26 +4,21 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_core::{
-    Codec, ConfigError, EntryKind, Input, Member, Membership, ReplicaId, Timing,
-};
+use little_raft_core::{Codec, EntryKind, Membership, ReplicaId, Timing};
 
-use crate::clock;
-use crate::engine::{
+use crate::members::MemberChange;
+use crate::runtime::Runtime;
+use crate::shared_status::Status;
+use little_raft_engine::error::{MembersError, ProposeError, ReadError, StopReason, TransferError};
+use little_raft_engine::pending::{Answer, Pending};
+use little_raft_engine::proposal::{Committed, ProposeOptions};
+use little_raft_engine::raw::{InMemory, RawStateMachine};
+use little_raft_engine::read::{Look, Stale};
+use little_raft_engine::session::{Once, Session};
+use little_raft_engine::stopwatch::Stopwatch;
+use little_raft_engine::{
     ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
 };
-use crate::error::{
-    MembersError, ProposeError, ReadError, SnapshotError, StopReason, TransferError,
-};
-use crate::members::MemberChange;
-use crate::pending::{Answer, Pending};
-use crate::proposal::{Command, Committed, ProposeOptions};
-use crate::read::{Look, Stale};
-use crate::runtime::Runtime;
-use crate::session::Session;
-use crate::state_machine::StateMachine;
-use crate::status::{Status, StatusWatch, WatchEnded};
-use crate::stopwatch::Stopwatch;
 
 /// The most bytes of a question to the leader. It travels with heartbeats, and must not hold them up.
 const QUESTION_BYTES_MAX: usize = 16 << 10;
@@ -32,113 +27,126 @@ const QUESTION_BYTES_MAX: usize = 16 << 10;
 ///
 /// It stops when [`stop`](Self::stop) is called or its last clone is dropped. Dropping does not wait for the end. So call `stop`
 /// and wait if its directory or its address is needed again, or at the end of a program, for the others' sake.
-pub struct Replica<M: StateMachine> {
+pub struct Replica<M: RawStateMachine> {
     handle: Arc<Handle<M>>,
 }
 
-struct Handle<M: StateMachine> {
+struct Handle<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
     command_bytes_max: usize,
-    cluster_id: u64,
     /// Members are reached at addresses of the form `host:port`.
     has_hosts: bool,
 }
 
-impl<M: StateMachine> Replica<M> {
-    /// Proposes a command, on any replica: it is forwarded to the leader. Ends with what the state machine answered
-    /// here, once the command is durable on a majority and applied here.
+impl<M: RawStateMachine> Replica<M> {
+    /// Proposes a command, and returns its response once it is committed and applied here.
     ///
-    /// The command is applied once, also if the leader dies meanwhile: this replica then proposes it again, if the log shows that it
-    /// was lost. Commands that are proposed on one replica are applied in the order of the calls.
+    /// Any replica accepts proposals and forwards them to the leader. A command is applied exactly
+    /// once, even across a failover, and the commands of one replica are applied in call order.
     ///
-    /// The wait ends after the builder's [`timeout`](crate::Builder::timeout) at the latest: with
-    /// [`NoLeader`](ProposeError::NoLeader) if no leader can have the command, and else as [`Unknown`](ProposeError::Unknown).
-    pub fn propose(&self, command: impl Command) -> Pending<M::Response, ProposeError> {
+    /// # Errors
+    /// After [`ProposeError::Unknown`], the command may or may not be applied. After any other
+    /// error, it is definitely not applied.
+    pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
         let (answer, pending) = Answer::new();
-        self.give(Submission::command(command.into_bytes(), answer));
+        self.submit(
+            &command,
+            ProposeOptions::new(),
+            Waiter::Response(answer),
+            None,
+        );
         pending
     }
 
-    /// Proposes a command as [`propose`](Self::propose) does, and returns a stopwatch with it. That tells where the time of this one
-    /// command went, for a trace or a log of slow commands. [`Event::Stage`](crate::event::Event::Stage) tells it for all commands.
+    /// Proposes a command with its own timeout, term or session, and also returns its log index.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let replica = leader()?;
-    /// let (applied, stopwatch) = replica.propose_timed("+");
-    /// applied.wait()?;
-    /// let times = stopwatch.times();
-    /// println!("on this disk after {:?}, and on a majority after {:?}", times.flushed, times.committed);
-    /// # assert!(times.committed.is_some());
+    /// use std::time::Duration;
+    ///
+    /// use little_raft::request::ProposeOptions;
+    ///
+    /// let options = ProposeOptions::new().within(Duration::from_secs(30));
+    /// let committed = replica.propose_with(1, options).wait()?;
+    /// println!("counted to {} at index {}", committed.response, committed.index);
     /// # Ok(())
     /// # }
     /// ```
-    pub fn propose_timed(
-        &self,
-        command: impl Command,
-    ) -> (Pending<M::Response, ProposeError>, Stopwatch) {
-        let stopwatch = Stopwatch::start(clock::monotonic());
-        let (answer, pending) = Answer::new();
-        let mut proposal = Submission::command(command.into_bytes(), answer);
-        proposal.stopwatch = Some(stopwatch.clone());
-        self.give(proposal);
-        (pending, stopwatch)
-    }
-
-    /// Proposes a command with options: in one term only, within a time, once however often it is tried. Ends with its
-    /// response and its index.
     ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = leader()?;
-    /// use little_raft::ProposeOptions;
-    ///
-    /// let term = replica.status().term;
-    /// let only_now = ProposeOptions::new().in_term(term);
-    /// let counted = replica.propose_with("while the same leader leads", only_now).wait()?;
-    /// println!("{} bytes at index {}", counted.response, counted.index);
-    /// let before = ProposeOptions::new().in_term(term - 1);
-    /// let refused = replica.propose_with("too late", before).wait();
-    /// assert!(refused.is_err_and(|error| !error.is_unknown()));
-    /// # Ok(())
-    /// # }
-    /// ```
+    /// # Errors
+    /// As for [`propose`](Self::propose).
     pub fn propose_with(
         &self,
-        command: impl Command,
+        command: M::Command,
         options: ProposeOptions,
     ) -> Pending<Committed<M::Response>, ProposeError> {
         let (answer, pending) = Answer::new();
-        let (kind, waiter) = (EntryKind::Command, Waiter::Committed(answer));
-        self.give_with(kind, command.into_bytes(), options, waiter);
+        self.submit(&command, options, Waiter::Committed(answer), None);
         pending
     }
 
-    /// Proposes several commands as one: all are applied, one after the other with nothing between them, or none is.
-    /// Ends with their responses, in order.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = leader()?;
-    /// let options = little_raft::ProposeOptions::new();
-    /// let totals = replica.propose_together(["+", "++"], options).wait()?;
-    /// assert_eq!(totals.response, [1, 3]);
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn propose_together<C: Command>(
+    /// Proposes a command, and measures how long it spends in each stage.
+    #[cfg(feature = "internals")]
+    pub fn propose_timed(
         &self,
-        commands: impl IntoIterator<Item = C>,
-        options: ProposeOptions,
-    ) -> Pending<Committed<Vec<M::Response>>, ProposeError> {
+        command: M::Command,
+    ) -> (Pending<M::Response, ProposeError>, Stopwatch) {
+        let stopwatch = Stopwatch::start(crate::clock::monotonic());
         let (answer, pending) = Answer::new();
-        let commands: Vec<Bytes> = commands.into_iter().map(C::into_bytes).collect();
-        let (kind, waiter) = (EntryKind::Commands, Waiter::Responses(answer));
-        self.give_with(kind, commands.to_bytes(), options, waiter);
-        pending
+        let waiter = Waiter::Response(answer);
+        self.submit(
+            &command,
+            ProposeOptions::new(),
+            waiter,
+            Some(stopwatch.clone()),
+        );
+        (pending, stopwatch)
+    }
+
+    fn submit(
+        &self,
+        command: &M::Command,
+        options: ProposeOptions,
+        waiter: Waiter<M::Response>,
+        stopwatch: Option<Stopwatch>,
+    ) {
+        match self.encode(command, options.once) {
+            Ok((kind, payload)) => {
+                let mut proposal = Submission::new(kind, payload, waiter);
+                (proposal.term, proposal.within) = (options.term, options.within);
+                proposal.stopwatch = stopwatch;
+                self.runtime().input(EngineInput::Propose(proposal));
+            }
+            Err(error) => waiter.fail(error),
+        }
+    }
+
+    /// Returns the entry for a command.
+    fn encode(
+        &self,
+        command: &M::Command,
+        once: Option<Once>,
+    ) -> Result<(EntryKind, Bytes), ProposeError> {
+        let invalid =
+            |error: std::io::Error| ProposeError::InvalidCommand(error.to_string().into());
+        let payload = (M::COMMAND_ENCODING.encode)(command).map_err(invalid)?;
+        // A committed command that no replica can decode would block the whole cluster.
+        (M::COMMAND_ENCODING.decode)(&payload).map_err(invalid)?;
+        let (kind, payload) = match once {
+            Some(_) if M::RESPONSE_ENCODING.is_none() => return Err(ProposeError::NoSessions),
+            Some(once) => (
+                EntryKind::Session,
+                SessionCommand::Once(once, payload).to_bytes(),
+            ),
+            None => (EntryKind::Command, payload),
+        };
+        let (bytes, bytes_max) = (payload.len(), self.handle.command_bytes_max);
+        if bytes > bytes_max {
+            return Err(ProposeError::TooLarge { bytes, bytes_max });
+        }
+        Ok((kind, payload))
     }
 
     /// Registers a session with the group, under which retried commands are applied once; see [`Session`]. If the
@@ -146,47 +154,14 @@ impl<M: StateMachine> Replica<M> {
     pub fn register_session(&self) -> Pending<Session, ProposeError> {
         let (answer, pending) = Answer::new();
         let waiter = Waiter::Session(answer);
-        if M::response_codec().is_none() {
+        if M::RESPONSE_ENCODING.is_none() {
             waiter.fail(ProposeError::NoSessions);
         } else {
             let payload = SessionCommand::Register.to_bytes();
             let proposal = Submission::new(EntryKind::Session, payload, waiter);
-            self.handle.runtime.input(EngineInput::Propose(proposal));
+            self.runtime().input(EngineInput::Propose(proposal));
         }
         pending
-    }
-
-    fn give_with(
-        &self,
-        kind: EntryKind,
-        payload: Bytes,
-        options: ProposeOptions,
-        waiter: Waiter<M::Response>,
-    ) {
-        let ProposeOptions { term, within, once } = options;
-        let (kind, payload) = match once {
-            Some(_) if M::response_codec().is_none() => {
-                return waiter.fail(ProposeError::NoSessions);
-            }
-            Some(once) => {
-                let command = SessionCommand::Once(once, kind, payload);
-                (EntryKind::Session, command.to_bytes())
-            }
-            None => (kind, payload),
-        };
-        let mut proposal = Submission::new(kind, payload, waiter);
-        (proposal.term, proposal.within) = (term, within);
-        self.give(proposal);
-    }
-
-    fn give(&self, proposal: Submission<M::Response>) {
-        let (bytes, bytes_max) = (proposal.payload.len(), self.handle.command_bytes_max);
-        if bytes > bytes_max {
-            let error = ProposeError::TooLarge { bytes, bytes_max };
-            proposal.waiter.fail(error);
-        } else {
-            self.handle.runtime.input(EngineInput::Propose(proposal));
-        }
     }
 
     /// Reads the state machine, linearizably, on any replica: `look` sees the effect of every command that was
@@ -200,24 +175,8 @@ impl<M: StateMachine> Replica<M> {
         let (answer, pending) = Answer::new();
         let look = |machine: &M, _| look(machine);
         let task = Box::new(Look { look, answer });
-        self.handle.runtime.input(EngineInput::Read(task));
+        self.runtime().input(EngineInput::Read(task));
         pending
-    }
-
-    /// Ends once the state machine here has applied all that was answered anywhere before this call: for machines
-    /// that can be looked at from outside.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = leader()?;
-    /// replica.read_barrier().wait()?;
-    /// // Whoever looks into the machine's database now finds all of that.
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn read_barrier(&self) -> Pending<(), ReadError> {
-        self.read(|_| ())
     }
 
     /// Reads the state machine once all up to `index` is applied here, without asking anybody: on any replica, whoever
@@ -243,9 +202,7 @@ impl<M: StateMachine> Replica<M> {
         let (answer, pending) = Answer::new();
         let look = |machine: &M, _| look(machine);
         let task = Box::new(Look { look, answer });
-        self.handle
-            .runtime
-            .input(EngineInput::ReadAtLeast(index, task));
+        self.runtime().input(EngineInput::ReadAtLeast(index, task));
         pending
     }
 
@@ -271,14 +228,14 @@ impl<M: StateMachine> Replica<M> {
         look: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<Stale<T>, ReadError> {
         let (answer, pending) = Answer::new();
-        let out_of_contact = self.handle.runtime.status.out_of_contact();
+        let out_of_contact = self.runtime().status.out_of_contact();
         let look = move |machine: &M, applied| Stale {
             value: look(machine),
             applied,
             out_of_contact,
         };
         let task = Box::new(Look { look, answer });
-        self.handle.runtime.serve_read(task);
+        self.runtime().serve_read(task);
         pending
     }
 
@@ -292,14 +249,14 @@ impl<M: StateMachine> Replica<M> {
     /// ```
     /// use std::io::{self, Read};
     ///
-    /// use little_raft::{Bytes, Entry, Replica, StateMachine};
+    /// use little_raft::{Bytes, Entry, Replica, RawStateMachine};
     /// use little_raft::builtin::MemoryCluster;
-    /// use little_raft::state_machine::Question;
+    /// use little_raft::raw::Question;
     /// use little_raft::builtin::MemoryStorage;
     ///
     /// struct Clock;
     ///
-    /// impl StateMachine for Clock {
+    /// impl RawStateMachine for Clock {
     /// #   type Response = ();
     /// #   type Snapshot = Vec<u8>;
     /// #   fn apply(&mut self, _: Entry<'_>) {}
@@ -325,16 +282,13 @@ impl<M: StateMachine> Replica<M> {
     ///
     /// # Errors
     /// If no leader answers within the builder's [`timeout`](crate::Builder::timeout). A question to a lost leader is asked again.
-    pub fn ask_leader(&self, question: impl Command) -> Pending<Bytes, ReadError> {
+    pub fn ask_leader(&self, question: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
         let (answer, pending) = Answer::new();
-        let question = question.into_bytes();
+        let question = question.into();
         let (bytes, bytes_max) = (question.len(), QUESTION_BYTES_MAX);
         match bytes > bytes_max {
             true => answer.send(Err(ReadError::TooLong { bytes, bytes_max })),
-            false => self
-                .handle
-                .runtime
-                .input(EngineInput::Ask(question, answer)),
+            false => self.runtime().input(EngineInput::Ask(question, answer)),
         }
         pending
     }
@@ -354,10 +308,13 @@ impl<M: StateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If it can't be taken or stored, or the machine is durable by itself.
-    pub fn take_snapshot(&self) -> Pending<u64, SnapshotError> {
+    /// If it can't be taken or stored.
+    pub fn take_snapshot(&self) -> Pending<u64, ReadError>
+    where
+        M: RawStateMachine<Kind = InMemory>,
+    {
         let (answer, pending) = Answer::new();
-        self.handle.runtime.take_snapshot(answer);
+        self.runtime().take_snapshot(answer);
         pending
     }
 
@@ -368,72 +325,36 @@ impl<M: StateMachine> Replica<M> {
 
     /// The replica's status.
     pub fn status(&self) -> Status {
-        self.handle.runtime.status.get()
+        self.runtime().status.get()
     }
 
-    /// The group's time, in nanoseconds since 1970: about the [`Entry::time`](crate::Entry::time) that a command would get if it was
-    /// proposed now.
+    /// Returns the first status that satisfies `condition`, starting with the current one.
+    ///
+    /// The condition runs on the replica's own threads, so it must be quick and must not panic. To
+    /// follow all changes, wait for a higher [`revision`](Status::revision) in a loop.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = leader()?;
-    /// let own = std::time::SystemTime::UNIX_EPOCH.elapsed()?.as_nanos() as u64;
-    /// let apart = replica.time().abs_diff(own);
-    /// assert!(apart < 60_000_000_000, "only if wall clocks jump");
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn time(&self) -> u64 {
-        self.handle.runtime.status.time()
-    }
-
-    /// The group's members, as far as this replica knows.
-    pub fn members(&self) -> Arc<[Member]> {
-        self.status().members
-    }
-
-    /// Watches changes of leadership and membership, and the end.
-    pub fn watch_status(&self) -> StatusWatch {
-        self.handle.runtime.status.watch()
-    }
-
-    /// Ends with the first status that fulfils this condition. The condition is looked at whenever this replica has done something,
-    /// on one of its own threads: so it must be quick, and must not panic.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replicas = three(&MemoryCluster::new());
-    /// let led = replicas[0].status_when(|status| status.leader.is_some()).wait()?;
-    /// println!("{:?} leads", led.leader);
-    /// // Both followers have all that the leader has.
-    /// let is_safe = |status: &Status| {
-    ///     let have_all = status.followers.iter().filter(|it| it.durable == status.last);
-    ///     have_all.count() == 2
-    /// };
-    /// # let leader = replicas.iter().find(|it| Some(it.id()) == led.leader).unwrap();
-    /// leader.status_when(is_safe).wait()?;
+    /// # let replica = builder().start(Counter::default)?;
+    /// let status = replica.status_when(|status| status.leader.is_some()).wait()?;
+    /// println!("the leader is {:?}", status.leader);
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// If the replica stops before.
+    /// If the replica stops and its final status does not satisfy the condition either.
     pub fn status_when(
         &self,
-        is_met: impl FnMut(&Status) -> bool + Send + 'static,
-    ) -> Pending<Status, WatchEnded> {
-        self.handle.runtime.status.when(is_met)
+        mut condition: impl FnMut(&Status) -> bool + Send + 'static,
+    ) -> Pending<Status, StopReason> {
+        let find = move |status: &Status| condition(status).then(|| status.clone());
+        self.runtime().status.when(find)
     }
 
-    /// Why it has stopped; `None` while it runs. A program should end with an error if this
-    /// [is a failure](StopReason::is_failure).
-    pub fn stopped(&self) -> Option<StopReason> {
-        self.handle.runtime.status.stop_reason()
-    }
-
-    /// Uses these timeouts from now on. All replicas should have the same.
+    /// Changes the heartbeat and election timeouts of the whole cluster, including future members.
+    /// The setting is stored in the log, and overrides [`Builder::timing`](crate::Builder::timing).
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -441,24 +362,21 @@ impl<M: StateMachine> Replica<M> {
     /// # let replica = leader()?;
     /// use std::time::Duration;
     ///
-    /// use little_raft::Timing;
+    /// use little_raft::config::Timing;
     ///
-    /// let far_apart = Timing {
+    /// let cross_region = Timing {
     ///     heartbeat: Duration::from_millis(300),
     ///     election: Duration::from_secs(2),
     /// };
-    /// replica.set_timing(far_apart)?;
+    /// replica.set_timing(cross_region).wait()?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// When they can't work together; nothing changes then.
-    pub fn set_timing(&self, timing: Timing) -> Result<(), ConfigError> {
-        timing.check()?;
-        let input = Input::SetTiming(timing);
-        self.handle.runtime.input(EngineInput::Raft(input));
-        Ok(())
+    /// If the timeouts are invalid, and as for [`change_members`](Self::change_members).
+    pub fn set_timing(&self, timing: Timing) -> Pending<Membership, MembersError> {
+        self.change_members(MemberChange::new().set_timing(timing))
     }
 
     /// Transfers leadership to `to`, or to the voter whose log is furthest, and ends with the next leader. Only the leader can
@@ -486,7 +404,7 @@ impl<M: StateMachine> Replica<M> {
             Ok(()) => {
                 let request = TransferRequest { to, answer };
                 let input = EngineInput::TransferLeadership(request);
-                self.handle.runtime.input(input);
+                self.runtime().input(input);
             }
             Err(error) => answer.send(Err(error)),
         }
@@ -529,13 +447,8 @@ impl<M: StateMachine> Replica<M> {
             answer,
         };
         let input = EngineInput::ChangeMembers(Box::new(request));
-        self.handle.runtime.input(input);
+        self.runtime().input(input);
         pending
-    }
-
-    /// The cluster's identity, for replicas that [join](crate::Builder::join) it.
-    pub fn cluster_id(&self) -> u64 {
-        self.handle.cluster_id
     }
 
     /// Stops in order. A leader transfers leadership first, and waits half a second at most for that. The commands that the state
@@ -554,12 +467,7 @@ impl<M: StateMachine> Replica<M> {
     /// # Errors
     /// When something had broken before, or did meanwhile: the reason why the replica stopped.
     pub fn stop(&self) -> Pending<(), StopReason> {
-        self.handle.runtime.stop()
-    }
-
-    /// The largest command that can be proposed, in bytes.
-    pub fn command_bytes_max(&self) -> usize {
-        self.handle.command_bytes_max
+        self.runtime().stop()
     }
 
     /// Answers programs outside of the group from now on, as long as somebody holds this replica.
@@ -571,7 +479,13 @@ impl<M: StateMachine> Replica<M> {
         let handle = Arc::downgrade(&self.handle);
         let replica = move || handle.upgrade().map(|handle| Self { handle });
         let answer = Box::new(move |request| answer(&replica, request));
-        self.handle.runtime.answer_callers(answer);
+        self.runtime().answer_callers(answer);
+    }
+
+    /// The size limit of an encoded command, in bytes.
+    #[cfg(feature = "net")]
+    pub(crate) fn command_bytes_max(&self) -> usize {
+        self.handle.command_bytes_max
     }
 
     /// The parts that its threads share.
@@ -579,24 +493,18 @@ impl<M: StateMachine> Replica<M> {
         &self.handle.runtime
     }
 
-    pub(crate) fn new(
-        runtime: Arc<Runtime<M>>,
-        command_bytes_max: usize,
-        cluster_id: u64,
-        has_hosts: bool,
-    ) -> Self {
+    pub(crate) fn new(runtime: Arc<Runtime<M>>, command_bytes_max: usize, has_hosts: bool) -> Self {
         Self {
             handle: Arc::new(Handle {
                 runtime,
                 command_bytes_max,
-                cluster_id,
                 has_hosts,
             }),
         }
     }
 }
 
-impl<M: StateMachine> Clone for Replica<M> {
+impl<M: RawStateMachine> Clone for Replica<M> {
     fn clone(&self) -> Self {
         Self {
             handle: self.handle.clone(),
@@ -604,13 +512,13 @@ impl<M: StateMachine> Clone for Replica<M> {
     }
 }
 
-impl<M: StateMachine> fmt::Debug for Replica<M> {
+impl<M: RawStateMachine> fmt::Debug for Replica<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Replica").field(&self.status()).finish()
     }
 }
 
-impl<M: StateMachine> Drop for Handle<M> {
+impl<M: RawStateMachine> Drop for Handle<M> {
     fn drop(&mut self) {
         drop(self.runtime.stop());
     }

@@ -10,8 +10,10 @@ use std::thread;
 use std::time::Duration;
 
 use common::{BOUND, Bound, Dir, Journal, members, outcome, stop, timing, until};
-use little_raft::builtin::Tls;
-use little_raft::{Builder, Client, MemberChange, Once, ProposeOptions, Replica};
+use little_raft::cluster::MemberChange;
+use little_raft::config::Tls;
+use little_raft::request::{Once, ProposeOptions};
+use little_raft::{Builder, Client, Replica};
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 
 /// A mistake: its name, the attempt, which returns the error, and a text that the error must contain.
@@ -31,17 +33,17 @@ fn mistakes_are_explained_and_change_nothing() {
         builder.timing(timing())
     };
     let error = |builder: Builder<Journal>| {
-        let started = builder.start(Journal::default()).map(drop);
+        let started = builder.start(Journal::default).map(drop);
         started.expect_err("it is a mistake").to_string()
     };
     let join = |id: u64, at: &str| builder(id, &other).join(at).address(&fourth);
 
     let group = [1, 2, 3].map(|id| {
         let initial_member = builder(id, &dir).members(initial_members.clone());
-        initial_member.start(Journal::default()).expect("it starts")
+        initial_member.start(Journal::default).expect("it starts")
     });
     until("all are bound to their directories", || {
-        let members = group[0].members();
+        let members = group[0].status().members;
         let mut bound = members.iter().map(|it| it.directory_id.is_some());
         bound.all(|it| it).then_some(())
     });
@@ -80,7 +82,7 @@ fn mistakes_are_explained_and_change_nothing() {
         ),
         (
             "joins another cluster",
-            &|| error(join(4, first).cluster_id(7)),
+            &|| error(join(4, first).bootstrap(|it| it.cluster_id = Some(7))),
             "not to 0000000000000007",
         ),
         (
@@ -138,7 +140,7 @@ fn mistakes_are_explained_and_change_nothing() {
             "names an unknown session",
             &|| {
                 let options = ProposeOptions::new().once(unknown_session);
-                let proposed = outcome(group[0].propose_with("x", options));
+                let proposed = outcome(group[0].propose_with("x".into(), options));
                 proposed.expect_err("it is a mistake").to_string()
             },
             "register another",
@@ -187,7 +189,7 @@ fn with_other_members() -> String {
     let (dir, members) = (Dir::new("other-members"), members(2));
     let start = |members: &[(u64, String)]| {
         let replica = Replica::builder(1).members(members.to_vec());
-        replica.data_dir(&dir.0).start(Journal::default())
+        replica.data_dir(&dir.0).start(Journal::default)
     };
     stop([start(&members[..1]).expect("it starts")]);
     let started = start(&members).map(drop);
@@ -206,9 +208,9 @@ fn without_certificate() -> String {
     std::fs::write(&key, own.key().serialize_pem()).expect("it is written");
     let replica = Replica::builder(1).members(members.clone());
     let replica = replica.tls(Tls::from_files(&certificate, &key, &certificate));
-    let replica = replica.data_dir(dir.0.join("1")).start(Journal::default());
+    let replica = replica.data_dir(dir.0.join("1")).start(Journal::default);
     let replica = replica.expect("it starts");
-    outcome(replica.read_barrier()).expect("it leads");
+    outcome(replica.read(|_| ())).expect("it leads");
     let client = Client::new([members[0].1.as_str()]);
     let asked = client.propose("x", Duration::from_millis(100));
     let commands = outcome(replica.read(|journal| journal.commands.len()));

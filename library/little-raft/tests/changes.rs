@@ -6,10 +6,10 @@ mod common;
 use std::time::Duration;
 
 use common::{Dir, Group, Journal, members, outcome, timing, until};
-use little_raft::builtin::MemoryStorage;
+use little_raft::cluster::{MemberChange, Membership, ReplicaId};
 use little_raft::error::{ChangeError, MembersError, StopReason};
-use little_raft::members::Membership;
-use little_raft::{MemberChange, Pending, Replica, ReplicaId, Storage};
+use little_raft::storage::{MemoryStorage, Storage};
+use little_raft::{Pending, Replica};
 
 fn soon() -> MemberChange {
     MemberChange::new().within(Duration::from_secs(1))
@@ -21,13 +21,13 @@ fn voters(membership: &Membership) -> Vec<u64> {
 
 /// Starts a new replica, which becomes a member once it is added.
 fn joining(group: &Group, id: u64) -> Replica<Journal> {
-    let cluster = group.at(group.leader()).cluster_id();
+    let cluster = group.at(group.leader()).status().cluster_id;
     let builder = Replica::builder(id)
         .join_once_added([(id, "")])
-        .cluster_id(cluster);
+        .bootstrap(|it| it.cluster_id = Some(cluster));
     let builder = builder.storage(MemoryStorage::new()).timing(timing());
     let builder = builder.cluster(group.hub.link(id));
-    builder.start(Journal::default()).expect("it starts")
+    builder.start(Journal::default).expect("it starts")
 }
 
 /// Returns all memberships in a log, in order.
@@ -59,7 +59,9 @@ fn cut_off(group: &Group, change: MemberChange) -> Lost {
     let old = group.leader();
     group.hub.isolate(old);
     // The commands before the change make the old log longer than the new one.
-    let lost: Vec<_> = (0..10).map(|_| group.at(old).propose("lost")).collect();
+    let lost: Vec<_> = (0..10)
+        .map(|_| group.at(old).propose("lost".into()))
+        .collect();
     let change = group.at(old).change_members(change);
     let new = until("another leads", || {
         let mut others = group.running().filter(|it| it.id().0 != old);
@@ -78,17 +80,17 @@ struct Lost {
 /// Pitfall 54: the old leader catches up by a snapshot, which does not show whether the change was committed.
 #[test]
 fn p54_a_change_that_a_snapshot_covers_is_unknown() {
-    let group = Group::with(3, |builder| builder.snapshot_entries(20));
+    let group = Group::with(3, |builder| builder.options(|it| it.snapshot_entries = 20));
     let Lost { new, change } = cut_off(&group, MemberChange::new().add(4, "four"));
     let log = group.storages[new as usize - 1].reader();
     until("the log begins after it", || {
-        outcome(group.at(new).propose("more")).expect("two of three are up");
+        outcome(group.at(new).propose("more".into())).expect("two of three are up");
         let last = group.at(new).status().last;
         (last > 20 && log.entries(20, 20, 1).is_err()).then_some(())
     });
     group.hub.heal();
     assert_eq!(outcome(change), Err(MembersError::Unknown));
-    assert_eq!(group.at(new).members().len(), 3);
+    assert_eq!(group.at(new).status().members.len(), 3);
 }
 
 /// Pitfall 54: another entry was committed in place of the change, or the new log is still shorter. In both cases the
@@ -102,7 +104,7 @@ fn p54_a_change_that_another_leader_replaced_is_made_again() {
     let members = outcome(change).expect("it is made in the end");
     assert!(members.member(ReplicaId(4)).is_some());
     until("it is made everywhere", || {
-        (group.at(new).members().len() == 4).then_some(())
+        (group.at(new).status().members.len() == 4).then_some(())
     });
 }
 
@@ -114,7 +116,7 @@ fn who_was_removed_before_it_voted_has_not_joined() {
         .at(follower)
         .change_members(MemberChange::new().add(9, "nobody"));
     until("it is a member", || {
-        (group.at(leader).members().len() == 4).then_some(())
+        (group.at(leader).status().members.len() == 4).then_some(())
     });
     outcome(
         group
@@ -167,9 +169,9 @@ fn one_replica_takes_the_place_of_another_in_one_step() {
     let members = outcome(group.at(leader).change_members(change)).expect("it is replaced");
     let rest = (1..=4).filter(|id| *id != old).collect::<Vec<u64>>();
     assert_eq!(voters(&members), rest);
-    let reason = until("who was replaced stops", || group.at(old).stopped());
+    let reason = until("who was replaced stops", || group.at(old).status().stopped);
     assert_eq!(reason, StopReason::Removed);
-    outcome(new.propose("on")).expect("the group goes on");
+    outcome(new.propose("on".into())).expect("the group goes on");
     for members in history(&group.storages[leader as usize - 1]) {
         let count = voters(&members).len();
         assert!(
@@ -187,9 +189,9 @@ fn who_is_asked_to_leave_itself_does_and_says_so() {
     let left = outcome(group.at(follower).change_members(away)).expect("it leaves");
     let others: Vec<u64> = (1..=3).filter(|id| *id != follower).collect();
     assert_eq!(voters(&left), others);
-    let reason = until("it stops", || group.at(follower).stopped());
+    let reason = until("it stops", || group.at(follower).status().stopped);
     assert_eq!(reason, StopReason::Removed);
-    let members = group.at(others[0]).members();
+    let members = group.at(others[0]).status().members;
     let stay: Vec<u64> = members.iter().map(|member| member.id.0).collect();
     assert_eq!(stay, others);
 }
@@ -201,7 +203,7 @@ fn a_single_voter_is_replaced() {
     let change = MemberChange::new().replace(1, 2, "two");
     let members = outcome(group.at(1).change_members(change)).expect("it is replaced");
     assert_eq!(voters(&members), [2]);
-    outcome(new.propose("on")).expect("the new one goes on alone");
+    outcome(new.propose("on".into())).expect("the new one goes on alone");
 }
 
 #[test]
@@ -217,7 +219,7 @@ fn who_is_replaced_votes_until_the_new_one_has_caught_up() {
     let newest = history(&group.storages[leader as usize - 1]).pop();
     assert_eq!(voters(&newest.expect("4 was added")), [1, 2, 3]);
     let _new = joining(&group, 4);
-    let reason = until("it has caught up", || group.at(old).stopped());
+    let reason = until("it has caught up", || group.at(old).status().stopped);
     assert_eq!(reason, StopReason::Removed);
 }
 
@@ -231,12 +233,12 @@ fn a_replacement_goes_on_without_whoever_was_asked_for_it() {
     let change = MemberChange::new().replace(old, 4, "four");
     let replaced = group.at(asked).change_members(change);
     until("4 has joined", || {
-        (group.at(leader).members().len() == 4).then_some(())
+        (group.at(leader).status().members.len() == 4).then_some(())
     });
     group.kill(asked);
     assert_eq!(outcome(replaced), Err(MembersError::Unknown));
     let _new = joining(&group, 4);
-    let reason = until("4 has taken its place", || group.at(old).stopped());
+    let reason = until("4 has taken its place", || group.at(old).status().stopped);
     assert_eq!(reason, StopReason::Removed);
 }
 
@@ -274,7 +276,7 @@ fn what_is_wrong_with_a_replacement_is_said_before_anything_changes() {
 fn what_is_no_change_no_id_or_no_address_changes_nothing() {
     let dir = Dir::new("no-change");
     let builder = Replica::builder(1).members(members(1)).timing(timing());
-    let replica = builder.data_dir(&dir.0).start(Journal::default());
+    let replica = builder.data_dir(&dir.0).start(Journal::default);
     let replica = replica.expect("it starts");
     let version = until("its data directory is bound", || {
         let status = replica.status();

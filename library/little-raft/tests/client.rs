@@ -9,8 +9,9 @@ use std::thread;
 use std::time::Duration;
 
 use common::{BOUND, Bound, Dir, Journal, members, outcome, stop, timing, until};
+use little_raft::cluster::{MemberChange, ReplicaId};
 use little_raft::error::ClientError;
-use little_raft::{Builder, Client, MemberChange, Replica, ReplicaId};
+use little_raft::{Builder, Client, Replica};
 
 type Members = Vec<(u64, String)>;
 
@@ -32,7 +33,7 @@ impl Group {
         };
         for id in 1..=count {
             let replica = group.builder(id).members(group.members.clone());
-            let replica = replica.start(Journal::default()).expect("it starts");
+            let replica = replica.start(Journal::default).expect("it starts");
             group.replicas.push(Some(replica));
         }
         group
@@ -64,7 +65,7 @@ impl Group {
 
     fn restart(&mut self, id: u64) {
         let replica = self.builder(id).members(self.members.clone());
-        let replica = replica.start(Journal::default()).expect("it starts again");
+        let replica = replica.start(Journal::default).expect("it starts again");
         self.replicas[id as usize - 1] = Some(replica);
     }
 }
@@ -112,7 +113,9 @@ fn a_command_whose_outcome_was_lost_is_not_applied_again() {
         ..Journal::default()
     };
     let first = group.builder(1).members(group.members.clone());
-    let first = first.start(machine).expect("it starts again");
+    let first = first
+        .start(common::prepared(machine))
+        .expect("it starts again");
     let client = Client::new([group.address(1)]);
     let done = client.propose("stuck", BOUND);
     assert_eq!(done.expect("another one knows").response, "1");
@@ -154,7 +157,7 @@ fn members_change_from_outside_while_leaders_die() {
     let joins = group
         .builder(4)
         .join_once_added((group.members.iter().cloned()).chain([(4, new.clone())]));
-    let joined = joins.start(Journal::default()).expect("it starts");
+    let joined = joins.start(Journal::default).expect("it starts");
     thread::scope(|scope| {
         let change = MemberChange::new().replace(lost, 4, &new).within(BOUND);
         let changed = scope.spawn(|| client.change_members(change));
@@ -222,17 +225,17 @@ fn a_witness_sends_clients_on() {
         let replica = Replica::builder(id).data_dir(dir.0.join(id.to_string()));
         replica
             .members(members.clone())
-            .witnesses([3])
+            .bootstrap(|it| it.witnesses = vec![3.into()])
             .timing(timing())
     };
     let _full = [1, 2].map(|id| {
-        let replica = builder(id).start(Journal::default());
+        let replica = builder(id).start(Journal::default);
         replica.expect("it starts")
     });
     let third = Replica::builder(3).data_dir(dir.0.join("3"));
     let third = third
         .members(members.clone())
-        .witnesses([3])
+        .bootstrap(|it| it.witnesses = vec![3.into()])
         .timing(timing());
     let _witness = third.start_witness().expect("it starts");
     let client = Client::new([members[2].1.as_str()]);

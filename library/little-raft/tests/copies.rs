@@ -43,10 +43,10 @@ impl Three {
         let three = &members[..3];
         let start = |id: u64| {
             let started = builder(id, three, &dir.0.join(id.to_string()));
-            started.start(Journal::default()).expect("it starts")
+            started.start(Journal::default).expect("it starts")
         };
         let mut group: Vec<_> = (1..=3).map(start).collect();
-        outcome(group[0].propose("a")).expect("it is applied");
+        outcome(group[0].propose("a".into())).expect("it is applied");
         let leader = until("a leader", || group[0].status().leader);
         let at = group.iter().position(|it| it.id() == leader);
         let leader = group.remove(at.expect("it is one of them"));
@@ -54,7 +54,7 @@ impl Three {
         stop([group.remove(0)]);
         copy(&dir.0.join(id.to_string()), &dir.0.join("copy"));
         let follower = start(id);
-        outcome(follower.propose("b")).expect("it is applied");
+        outcome(follower.propose("b".into())).expect("it is applied");
         Self {
             leader,
             follower,
@@ -78,8 +78,8 @@ fn p69_a_member_that_goes_back_to_a_copy_catches_up() {
     let term = three.leader.status().term;
     let copy = three.copy();
     stop([three.follower]);
-    let restored = copy.start(Journal::default()).expect("it starts");
-    outcome(three.leader.propose("c")).expect("it is applied");
+    let restored = copy.start(Journal::default).expect("it starts");
+    outcome(three.leader.propose("c".into())).expect("it is applied");
     let commands = outcome(restored.read(|journal| journal.commands.clone()));
     assert_eq!(commands.expect("it is read"), ["a", "b", "c"]);
     assert_eq!(three.leader.status().term, term, "the same leader helped");
@@ -92,14 +92,14 @@ fn p69_a_copy_beside_the_original_silences_nobody() {
     stop([three.other.clone()]);
     // The others don't know this address.
     let address = &three.members[3].1;
-    let start = || three.copy().listen(address).start(Journal::default());
+    let start = || three.copy().listen(address).start(Journal::default);
     for _ in 0..4 {
         // Each start has a higher number than the one before, and in the end a higher one than the original.
         let copy = start().expect("it starts");
         until("it asks for votes", || {
             (copy.status().state != State::Follower).then_some(())
         });
-        outcome(three.leader.propose("c")).expect("it is applied");
+        outcome(three.leader.propose("c".into())).expect("it is applied");
         stop([copy]);
     }
 }

@@ -12,12 +12,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use common::{Group, Journal, outcome, timing, until};
-use little_raft::builtin::MemoryLink;
-use little_raft::builtin::MemoryStorage;
-use little_raft::cluster::{Inbox, Message};
+use little_raft::cluster::{Inbox, Message, ReplicaId};
+use little_raft::config::Timing;
 use little_raft::error::{Bound, ProposeError, ReadError, StopReason, UnknownCause};
-use little_raft::status::State;
-use little_raft::{Cluster, Pending, ProposeOptions, Replica, ReplicaId, Status, Timing};
+use little_raft::request::ProposeOptions;
+use little_raft::status::{State, Status};
+use little_raft::storage::MemoryStorage;
+use little_raft::{Cluster, Pending, Replica};
 use little_raft_core::message::Body;
 
 #[test]
@@ -34,9 +35,9 @@ fn a_slow_command_costs_no_election() {
     }
     let leader = group.leader();
     let term = group.at(leader).status().term;
-    let slow = group.at(leader).propose("slow");
+    let slow = group.at(leader).propose("slow".into());
     let committed = group.at(leader).status().committed;
-    let behind = group.at(leader).propose("behind");
+    let behind = group.at(leader).propose("behind".into());
     until("it is committed though not applied", || {
         let status = group.at(leader).status();
         (status.committed > committed).then_some(())
@@ -54,36 +55,36 @@ fn who_waits_for_a_replica_in_a_read_is_told_so() {
     let group = Group::new(1);
     group.leader();
     let replica = group.at(1).clone();
-    let waits = move |_: &Journal| replica.propose("never").wait().is_ok();
+    let waits = move |_: &Journal| replica.propose("never".into()).wait().is_ok();
     assert_eq!(outcome(group.at(1).read(waits)), Err(ReadError::Panicked));
-    assert!(outcome(group.at(1).propose("and it goes on")).is_ok());
+    assert!(outcome(group.at(1).propose("and it goes on".into())).is_ok());
 }
 
 #[test]
 fn a_panicking_command_stops_the_replica_and_ends_every_wait() {
     let group = Group::new(1);
     group.leader();
-    let before = outcome(group.at(1).propose("fine"));
+    let before = outcome(group.at(1).propose("fine".into()));
     assert_eq!(before, Ok(1));
     let status = until("the data directory is bound", || {
         let status = group.at(1).status();
         let is_bound = status.members[0].directory_id.is_some();
         (is_bound && status.applied == status.last).then_some(status)
     });
-    let pending = group.at(1).propose("panic");
+    let pending = group.at(1).propose("panic".into());
     assert_eq!(
         outcome(pending),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    let reason = until("it stops", || group.at(1).stopped());
+    let reason = until("it stops", || group.at(1).status().stopped);
     let (index, term) = (status.applied + 1, status.term);
     let text = format!("told to (the state machine was at {index}@{term})");
     assert_eq!(reason, StopReason::Panic(text.into()));
     assert_eq!(
-        outcome(group.at(1).propose("late")),
+        outcome(group.at(1).propose("late".into())),
         Err(ProposeError::Stopped)
     );
-    assert_eq!(outcome(group.at(1).read_barrier()), Err(ReadError::Stopped));
+    assert_eq!(outcome(group.at(1).read(|_| ())), Err(ReadError::Stopped));
     assert_eq!(
         outcome(group.at(1).read_stale(|_| ())).map(|stale| stale.value),
         Err(ReadError::Stopped)
@@ -95,14 +96,15 @@ fn a_panicking_read_is_its_own_end_only() {
     let group = Group::new(1);
     let pending = group.at(1).read(|_| -> u8 { panic!("a read panics") });
     assert_eq!(outcome(pending), Err(ReadError::Panicked));
-    assert_eq!(outcome(group.at(1).propose("on")), Ok(1));
+    assert_eq!(outcome(group.at(1).propose("on".into())), Ok(1));
 }
 
 #[test]
 fn a_proposal_from_inside_a_read_is_queued_and_answered() {
     let group = Group::new(1);
     let replica = group.at(1).clone();
-    let pending = outcome(group.at(1).read(move |_| replica.propose("inner"))).expect("it is read");
+    let pending =
+        outcome(group.at(1).read(move |_| replica.propose("inner".into()))).expect("it is read");
     assert_eq!(outcome(pending), Ok(1));
 }
 
@@ -112,7 +114,7 @@ fn a_replica_can_be_stopped_from_inside() {
     let replica = group.at(1).clone();
     let stopping = outcome(group.at(1).read(move |_| replica.stop()));
     assert_eq!(outcome(stopping.expect("it is read")), Ok(()));
-    let reason = until("it stops", || group.at(1).stopped());
+    let reason = until("it stops", || group.at(1).status().stopped);
     assert_eq!(reason, StopReason::Requested);
     assert_eq!(outcome(group.at(1).stop()), Ok(()), "again");
 }
@@ -141,10 +143,10 @@ fn reads_are_refused_beyond_the_bound<T>(
         .timing(timing())
         .storage(MemoryStorage::new())
         .cluster(group.hub.link(1))
-        .start(machine)
+        .start(common::prepared(machine))
         .expect("it starts");
     stuck.store(true, Ordering::SeqCst);
-    let holds_up = replica.propose("stuck");
+    let holds_up = replica.propose("stuck".into());
     until("it is stuck", || {
         is_stuck.load(Ordering::SeqCst).then_some(())
     });
@@ -154,7 +156,7 @@ fn reads_are_refused_beyond_the_bound<T>(
         reads.extend((0..1_000).map(|_| read(&replica)));
         // The refusal of this proposal shows that the reads before it have been handled.
         let impossible = ProposeOptions::new().in_term(u64::MAX);
-        outcome(replica.propose_with("", impossible)).expect_err("there is no such term");
+        outcome(replica.propose_with("".into(), impossible)).expect_err("there is no such term");
         if reads.last().is_some_and(Pending::is_ready) {
             break reads.pop().expect("it is the last");
         }
@@ -194,7 +196,7 @@ fn stale_reads_without_end_keep_no_follower_from_applying() {
         }
         let begun = Instant::now();
         for _ in 0..50 {
-            outcome(leader.propose("on")).expect("it leads");
+            outcome(leader.propose("on".into())).expect("it leads");
             thread::sleep(Duration::from_millis(1));
         }
         let last = leader.status().applied;
@@ -209,27 +211,35 @@ fn stale_reads_without_end_keep_no_follower_from_applying() {
 #[test]
 fn a_command_that_fits_into_no_message_is_refused() {
     let group = Group::new(1);
-    let bytes_max = group.at(1).command_bytes_max();
+    let huge = outcome(group.at(1).propose(vec![0; 8 << 20].into()));
+    let Err(ProposeError::TooLarge { bytes_max, .. }) = huge else {
+        panic!("{huge:?}")
+    };
     let bytes = bytes_max + 1;
-    let refused = outcome(group.at(1).propose(vec![0; bytes]));
+    let refused = outcome(group.at(1).propose(vec![0; bytes].into()));
     assert_eq!(refused, Err(ProposeError::TooLarge { bytes, bytes_max }));
-    assert_eq!(outcome(group.at(1).propose(vec![b'x'; bytes_max])), Ok(1));
+    assert_eq!(
+        outcome(group.at(1).propose(vec![b'x'; bytes_max].into())),
+        Ok(1)
+    );
 }
 
 #[test]
 fn a_leader_that_can_commit_nothing_takes_only_so_much() {
     let bytes_max = 10_000;
-    let group = Group::with(3, |builder| builder.uncommitted_max(bytes_max));
+    let group = Group::with(3, |builder| {
+        builder.options(|it| it.uncommitted_bytes = bytes_max)
+    });
     let leader = group.leader();
     let patient = Timing {
         election: Duration::from_secs(60),
         ..timing()
     };
     let set = group.at(leader).set_timing(patient);
-    set.expect("the two fit together");
+    outcome(set).expect("the two fit together");
     group.hub.isolate(leader);
-    let _taken = group.at(leader).propose(vec![b'x'; bytes_max]);
-    let refused = outcome(group.at(leader).propose("one more"));
+    let _taken = group.at(leader).propose(vec![b'x'; bytes_max].into());
+    let refused = outcome(group.at(leader).propose("one more".into()));
     assert_eq!(refused, Err(ProposeError::Busy(Bound::Bytes(bytes_max))));
 }
 
@@ -238,12 +248,12 @@ fn stopping_ends_what_waits_as_far_as_is_known() {
     let group = Group::new(3);
     let leader = group.leader();
     group.hub.isolate(leader);
-    let in_the_log = group.at(leader).propose("in the log");
+    let in_the_log = group.at(leader).propose("in the log".into());
     until("it steps down", || {
         group.at(leader).status().leader.is_none().then_some(())
     });
-    let parked = group.at(leader).propose("parked");
-    let read = group.at(leader).read_barrier();
+    let parked = group.at(leader).propose("parked".into());
+    let read = group.at(leader).read(|_| ());
     assert_eq!(outcome(group.at(leader).stop()), Ok(()));
     assert_eq!(
         outcome(in_the_log),
@@ -251,7 +261,10 @@ fn stopping_ends_what_waits_as_far_as_is_known() {
     );
     assert_eq!(outcome(parked), Err(ProposeError::Stopped));
     assert_eq!(outcome(read), Err(ReadError::Stopped));
-    assert_eq!(group.at(leader).stopped(), Some(StopReason::Requested));
+    assert_eq!(
+        group.at(leader).status().stopped,
+        Some(StopReason::Requested)
+    );
 }
 
 #[test]
@@ -259,9 +272,9 @@ fn p54_what_another_leader_replaced_is_proposed_again() {
     let group = Group::new(3);
     let old = group.leader();
     group.hub.isolate(old);
-    let lost = group.at(old).propose("lost");
+    let lost = group.at(old).propose("lost".into());
     let other = another_leader(&group, old);
-    assert_eq!(outcome(group.at(other).propose("kept")), Ok(1));
+    assert_eq!(outcome(group.at(other).propose("kept".into())), Ok(1));
     group.hub.heal();
     assert_eq!(outcome(lost), Ok(2));
     let commands = outcome(group.at(old).read(|journal| journal.commands.clone()));
@@ -274,11 +287,14 @@ fn p54_what_another_leader_committed_is_answered() {
     let group = Group::new(3);
     let old = group.leader();
     let set_timing = |timing| {
-        let set = group.running().map(|it| it.set_timing(timing));
-        set.for_each(|set| set.expect("they work together"));
+        outcome(group.at(old).set_timing(timing)).expect("they work together");
+        let is_set = |it: &Replica<Journal>| it.status().timing == timing;
+        until("all have the timing", || {
+            group.running().all(is_set).then_some(())
+        });
     };
     // Now the leader knows where the log of one follower matches.
-    assert_eq!(outcome(group.at(old).propose("first")), Ok(1));
+    assert_eq!(outcome(group.at(old).propose("first".into())), Ok(1));
     // Until that one has the next entry, nobody else may lead.
     set_timing(Timing {
         election: Duration::from_secs(60),
@@ -287,7 +303,7 @@ fn p54_what_another_leader_committed_is_answered() {
     let others = (1..=3).filter(|id| *id != old);
     others.for_each(|id| group.hub.cut(id, old));
     let before = group.at(old).status().last;
-    let kept = group.at(old).propose("kept");
+    let kept = group.at(old).propose("kept".into());
     until("a follower has it", || {
         let lasts = group.running().map(|it| it.status().last);
         (lasts.filter(|last| *last > before).count() >= 2).then_some(())
@@ -313,7 +329,7 @@ fn what_stood_behind_the_new_leaders_log_is_proposed_again_too() {
     let old = group.leader();
     group.hub.isolate(old);
     let lost: Vec<_> = (0..5)
-        .map(|number| group.at(old).propose(format!("lost {number}")))
+        .map(|number| group.at(old).propose(format!("lost {number}").into()))
         .collect();
     until("another leader that has committed", || {
         let mut others = group.running().map(Replica::status);
@@ -337,7 +353,7 @@ fn forwarded_proposals_end_once_each_with_their_own_response() {
             let replica = group.at(id).clone();
             thread::spawn(move || -> Vec<usize> {
                 let pendings: Vec<_> = (0..500)
-                    .map(|i| replica.propose(format!("{id} {i}")))
+                    .map(|i| replica.propose(format!("{id} {i}").into()))
                     .collect();
                 let ended = pendings.into_iter().map(outcome);
                 ended.map(|answer| answer.expect("it is applied")).collect()
@@ -356,11 +372,11 @@ fn forwarded_proposals_end_once_each_with_their_own_response() {
 #[test]
 fn p60_a_full_disk_refuses_proposals_and_recovers() {
     let group = Group::new(1);
-    assert_eq!(outcome(group.at(1).propose("1")), Ok(1));
+    assert_eq!(outcome(group.at(1).propose("1".into())), Ok(1));
     group.storages[0].set_full(true);
-    outcome(group.at(1).propose("2")).expect("the reserve takes it");
+    outcome(group.at(1).propose("2".into())).expect("the reserve takes it");
     assert_eq!(
-        outcome(group.at(1).propose("3")),
+        outcome(group.at(1).propose("3".into())),
         Err(ProposeError::DiskFull)
     );
     assert_eq!(
@@ -369,20 +385,20 @@ fn p60_a_full_disk_refuses_proposals_and_recovers() {
     );
     group.storages[0].set_full(false);
     until("there is room again", || {
-        outcome(group.at(1).propose("4")).ok()
+        outcome(group.at(1).propose("4".into())).ok()
     });
 }
 
 #[test]
 fn a_failed_log_stops_the_replica_with_its_reason() {
     let group = Group::new(1);
-    assert_eq!(outcome(group.at(1).propose("1")), Ok(1));
+    assert_eq!(outcome(group.at(1).propose("1".into())), Ok(1));
     group.storages[0].fail();
     assert_eq!(
-        outcome(group.at(1).propose("2")),
+        outcome(group.at(1).propose("2".into())),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    let reason = until("it stops", || group.at(1).stopped());
+    let reason = until("it stops", || group.at(1).status().stopped);
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
     assert!(reason.is_failure());
 }
@@ -396,13 +412,13 @@ fn a_failed_append_of_the_logs_thread_ends_the_replica() {
         .timing(timing())
         .storage(storage.clone())
         .cluster(group.hub.link(1))
-        .start(Journal::default())
+        .start(Journal::default)
         .expect("it starts");
-    assert_eq!(outcome(replica.propose("1")), Ok(1));
+    assert_eq!(outcome(replica.propose("1".into())), Ok(1));
     storage.fail();
-    let lost = outcome(replica.propose("2"));
+    let lost = outcome(replica.propose("2".into()));
     assert_eq!(lost, Err(ProposeError::Unknown(UnknownCause::Stopped)));
-    let reason = until("it stops", || replica.stopped());
+    let reason = until("it stops", || replica.status().stopped);
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
 }
 
@@ -410,8 +426,8 @@ fn a_failed_append_of_the_logs_thread_ends_the_replica() {
 fn a_blocked_reader_of_the_answer_delays_nobody() {
     let group = Group::new(3);
     let leader = group.leader();
-    drop(group.at(leader).propose("dropped"));
-    let pending = group.at(leader).propose("late");
+    drop(group.at(leader).propose("dropped".into()));
+    let pending = group.at(leader).propose("late".into());
     let pending = match pending.wait_timeout(Duration::from_nanos(1)) {
         Ok(outcome) => return assert_eq!(outcome, Ok(2)),
         Err(pending) => pending,
@@ -438,8 +454,8 @@ impl Cluster for Reentrant {
         inbox.deliver(message);
         let replica = self.replica.lock().expect("no panic").clone();
         if let Some(replica) = replica {
-            drop(replica.propose("from inside"));
-            drop(replica.read_barrier());
+            drop(replica.propose("from inside".into()));
+            drop(replica.read(|_| ()));
             let _ = self.called.send(replica.status().last as usize);
         }
     }
@@ -464,7 +480,7 @@ fn no_lock_is_held_while_sending() {
         .timing(timing())
         .storage(MemoryStorage::new())
         .cluster(cluster)
-        .start(Journal::default())
+        .start(Journal::default)
         .expect("it starts");
     *shared.lock().expect("no panic") = Some(replica.clone());
     // The replica campaigns forever, since no other replica answers.
@@ -515,9 +531,9 @@ fn a_panic_while_sending_stops_the_replica_and_reaches_no_caller() {
         .timing(timing())
         .storage(MemoryStorage::new())
         .cluster(cluster)
-        .start(Journal::default())
+        .start(Journal::default)
         .expect("it starts");
-    let parked = replica.propose("waits for a leader");
+    let parked = replica.propose("waits for a leader".into());
     // The replica sends a pre-vote request to replica 2. The test sends it back as a request of replica 2, so the
     // replica must answer.
     let mut asked = messages.recv_timeout(common::BOUND).expect("it campaigns");
@@ -530,19 +546,19 @@ fn a_panic_while_sending_stops_the_replica_and_reaches_no_caller() {
         .take()
         .expect("it was started");
     inbox.deliver(asked);
-    let reason = until("it stops", || replica.stopped());
+    let reason = until("it stops", || replica.status().stopped);
     assert_eq!(reason, StopReason::Panic("told to".into()));
     assert_eq!(outcome(parked), Err(ProposeError::Stopped));
-    let late = outcome(replica.propose("late"));
+    let late = outcome(replica.propose("late".into()));
     assert_eq!(late, Err(ProposeError::Stopped));
     // Other replicas of the process are not affected.
     let group = Group::new(1);
-    assert_eq!(outcome(group.at(1).propose("on")), Ok(1));
+    assert_eq!(outcome(group.at(1).propose("on".into())), Ok(1));
 }
 
 /// A transport that records the number of every outgoing append, by receiver.
 struct Recording {
-    link: MemoryLink,
+    link: Box<dyn Cluster>,
     numbers: Arc<Mutex<BTreeMap<ReplicaId, Vec<u64>>>>,
 }
 
@@ -574,7 +590,7 @@ fn messages_leave_in_the_order_of_the_algorithm() {
         let hub = group.hub.clone();
         group.start_with(id, Journal::default(), |builder| {
             builder.cluster(Recording {
-                link: hub.link(id),
+                link: Box::new(hub.link(id)),
                 numbers: numbers.clone(),
             })
         });
@@ -585,7 +601,7 @@ fn messages_leave_in_the_order_of_the_algorithm() {
             scope.spawn(|| {
                 for _ in 0..200 {
                     let replica = group.at(leader);
-                    let (proposed, read) = (replica.propose("x"), replica.read_barrier());
+                    let (proposed, read) = (replica.propose("x".into()), replica.read(|_| ()));
                     outcome(proposed).expect("it is applied");
                     outcome(read).expect("it is read");
                 }
@@ -625,7 +641,7 @@ fn a_stuck_machine_blocks_neither_status_nor_other_replicas() {
     stuck.store(true, Ordering::SeqCst);
     let held_up = thread::spawn({
         let leader = group.at(leader).clone();
-        move || outcome(leader.propose("stuck"))
+        move || outcome(leader.propose("stuck".into()))
     });
     until("it is stuck", || {
         let is_stuck = &signs[follower as usize - 1];
@@ -634,7 +650,7 @@ fn a_stuck_machine_blocks_neither_status_nor_other_replicas() {
     let begun = Instant::now();
     let term = group.at(leader).status().term;
     while begun.elapsed() < Duration::from_millis(600) {
-        outcome(group.at(leader).propose("on")).expect("a majority applies");
+        outcome(group.at(leader).propose("on".into())).expect("a majority applies");
     }
     let status = group.at(follower).status();
     assert_eq!(

@@ -9,24 +9,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use common::{Bound, outcome, timing, until};
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::MemoryStorage;
+use little_raft::cluster::MemoryCluster;
 use little_raft::error::{StopReason, StorageError};
-use little_raft::event::{Campaign, Event, RaftEvent};
-use little_raft::status::State;
-use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
-use little_raft::{Bytes, Entry, Replica, StateMachine, Storage};
+use little_raft::internals::Campaign;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::status::{Event, RaftEvent, State};
+use little_raft::storage::{
+    Bootstrap, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+};
+use little_raft::{Context, Replica};
 
 /// A state machine that adds up the lengths of commands, in memory that a test can damage.
 struct Sum(Arc<AtomicU64>);
 
-impl StateMachine for Sum {
+impl RawStateMachine for Sum {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: Entry<'_>) -> u64 {
-        let length = entry.command.len() as u64;
-        self.0.fetch_add(length, Ordering::SeqCst) + length
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<u64> {
+        let length = command.len() as u64;
+        Ok(self.0.fetch_add(length, Ordering::SeqCst) + length)
     }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
@@ -82,8 +88,10 @@ impl Group {
                 .storage(storage(MemoryStorage::new()))
                 .cluster(hub.link(id))
                 .observer(hear)
-                .digest_interval(interval);
-            builder.start(Sum(state.clone())).expect("it starts")
+                .options(|it| it.digest_interval = interval);
+            builder
+                .start(common::prepared(Sum(state.clone())))
+                .expect("it starts")
         });
         Self {
             replicas: replicas.collect(),
@@ -103,7 +111,7 @@ impl Group {
 
     /// Adds an empty command, because unchanged states are not compared again.
     fn write_nothing(&self, at: usize) {
-        outcome(self.replicas[at].propose("")).expect("a majority runs");
+        outcome(self.replicas[at].propose("".into())).expect("a majority runs");
     }
 
     fn flip_a_bit(&self, at: usize) {
@@ -154,7 +162,7 @@ fn a_flipped_bit_ends_its_replica(is_the_leaders: bool) {
         let leader = group.replicas[other].status().leader?;
         (leader != group.replicas[damaged].status().id).then_some(())
     });
-    assert_eq!(outcome(group.replicas[other].propose("more")), Ok(9));
+    assert_eq!(outcome(group.replicas[other].propose("more".into())), Ok(9));
     group.compare(other);
 }
 
@@ -173,7 +181,7 @@ fn p58_a_flipped_bit_ends_the_leader_that_has_it() {
 fn p58_a_new_leader_compares_at_once() {
     let group = Group::with(3, Duration::from_secs(3600), |storage| storage);
     let leader = group.leader();
-    outcome(group.replicas[leader].propose("three")).expect("a majority runs");
+    outcome(group.replicas[leader].propose("three".into())).expect("a majority runs");
     let (damaged, next) = ((leader + 1) % 3, (leader + 2) % 3);
     group.flip_a_bit(damaged);
     let next = Some(group.replicas[next].status().id);
@@ -240,7 +248,7 @@ fn an_idle_group_writes_nothing() {
         writes: writes.clone(),
     });
     let leader = group.leader();
-    outcome(group.replicas[leader].propose("three")).expect("a majority runs");
+    outcome(group.replicas[leader].propose("three".into())).expect("a majority runs");
     let entries_and_writes = || {
         let entries = group.replicas.iter().map(|it| it.status().last);
         (entries.max(), writes.load(Ordering::SeqCst))

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
+use little_raft::config::Timing;
 use little_raft::error::{ProposeError, StartError, UnknownCause};
-use little_raft::recovery::inspect_group;
 use little_raft::status::State;
-use little_raft::{Builder, Replica, Timing};
+use little_raft::{Builder, Replica};
+use little_raft_tools::recover::inspect_group;
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
     Replica::<Journal>::builder(id)
@@ -21,7 +22,7 @@ fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
 
 fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     builder(id, members, dir)
-        .start(Journal::default())
+        .start(Journal::default)
         .expect("it starts")
 }
 
@@ -38,7 +39,7 @@ fn three_durable_replicas_agree_and_remember() {
     {
         let group: Vec<_> = (1..=3).map(|id| start(id, &members, &dir.0)).collect();
         for (i, command) in expected.iter().enumerate() {
-            let applied = outcome(group[i % 3].propose(command.clone()));
+            let applied = outcome(group[i % 3].propose(command.clone().into()));
             assert_eq!(applied, Ok(i + 1));
         }
         for replica in &group {
@@ -59,13 +60,13 @@ fn a_snapshot_and_the_log_after_it_bring_everything_back() {
     let members = members(1);
     let start = || {
         builder(1, &members, &dir.0)
-            .snapshot_entries(20)
-            .start(Journal::default())
+            .options(|it| it.snapshot_entries = 20)
+            .start(Journal::default)
             .expect("it starts")
     };
     let replica = start();
     for i in 0..110 {
-        assert_eq!(outcome(replica.propose(format!("{i}"))), Ok(i + 1));
+        assert_eq!(outcome(replica.propose(format!("{i}").into())), Ok(i + 1));
     }
     let snapshots = dir.0.join("1/snapshots");
     until("two snapshots", || {
@@ -103,15 +104,18 @@ fn a_damaged_snapshot_is_passed_over_and_without_any_the_replica_refuses_to_star
     let members = members(1);
     let start = || {
         builder(1, &members, &dir.0)
-            .snapshot_entries(20)
-            .start(Journal::default())
+            .options(|it| it.snapshot_entries = 20)
+            .start(Journal::default)
     };
     let replica = start().expect("it starts");
     let mut count = 0;
     // With the third snapshot, the log was compacted up to an earlier one.
     until("three snapshots", || {
         count += 1;
-        assert_eq!(outcome(replica.propose(format!("{count}"))), Ok(count));
+        assert_eq!(
+            outcome(replica.propose(format!("{count}").into())),
+            Ok(count)
+        );
         let first = snapshots(&dir.0).first().cloned()?;
         let index = first.file_name()?.to_str()?.split('-').next()?;
         (u64::from_str_radix(index, 16).ok()? > 30).then_some(())
@@ -167,19 +171,19 @@ fn a_snapshot_of_another_group_is_refused_and_nothing_is_lost() {
     let _bound = Bound::new();
     let dirs = [Dir::new("group-a"), Dir::new("group-b")];
     let start = |group: &Dir, members: &[(u64, String)]| {
-        let builder = builder(1, members, &group.0).snapshot_entries(20);
-        builder.start(Journal::default())
+        let builder = builder(1, members, &group.0).options(|it| it.snapshot_entries = 20);
+        builder.start(Journal::default)
     };
     let (ours, theirs) = (members(1), members(1));
     let replica = start(&dirs[0], &ours).expect("it starts");
     let acknowledged: Vec<String> = (0..15).map(|number| format!("a {number}")).collect();
     for command in &acknowledged {
-        outcome(replica.propose(command.clone())).expect("it is acknowledged");
+        outcome(replica.propose(command.clone().into())).expect("it is acknowledged");
     }
     stop([replica]);
     let replica = start(&dirs[1], &theirs).expect("it starts");
     for number in 0..50 {
-        outcome(replica.propose(format!("b {number}"))).expect("it is acknowledged");
+        outcome(replica.propose(format!("b {number}").into())).expect("it is acknowledged");
     }
     stop([replica]);
 
@@ -207,13 +211,13 @@ fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
     let replica = start(1, &members, &dir.0);
     // The binding is an entry of its own, which would otherwise come between the commands.
     until("its directory is bound", || {
-        replica.members()[0].directory_id.map(drop)
+        replica.status().members[0].directory_id.map(drop)
     });
-    assert_eq!(outcome(replica.propose("one")), Ok(1));
-    assert_eq!(outcome(replica.propose("two")), Ok(2));
-    let panics = outcome(replica.propose("panic"));
+    assert_eq!(outcome(replica.propose("one".into())), Ok(1));
+    assert_eq!(outcome(replica.propose("two".into())), Ok(2));
+    let panics = outcome(replica.propose("panic".into()));
     assert_eq!(panics, Err(ProposeError::Unknown(UnknownCause::Stopped)));
-    let reason = until("it stops", || replica.stopped());
+    let reason = until("it stops", || replica.status().stopped);
     assert!(reason.is_failure());
     let checksum = crc32c::crc32c(b"panic");
     let text = format!("its state machine panicked at entry 5@1:{checksum:08x}: told to");
@@ -221,7 +225,7 @@ fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
     stop([replica]);
     // The command is in the log, so the same state machine panics again.
     let replica = start(1, &members, &dir.0);
-    let reason = until("it stops again", || replica.stopped());
+    let reason = until("it stops again", || replica.status().stopped);
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     let mended = Journal {
@@ -229,7 +233,7 @@ fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
         ..Journal::default()
     };
     let replica = builder(1, &members, &dir.0)
-        .start(mended)
+        .start(common::prepared(mended))
         .expect("it starts");
     assert_eq!(commands(&replica), ["one", "two", "panic"]);
 }
@@ -263,10 +267,16 @@ fn settings_that_cannot_be_are_refused_by_name_and_leave_no_directory() {
             of(&[two[0], (2, "0.0.0.0:7002")]),
             "member 2 can't be reached at \"0.0.0.0:7002\"",
         ),
-        (of(&two).witnesses([1, 2]), "all members are witnesses"),
-        (of(&two).witnesses([1]), "start it with `start_witness`"),
         (
-            of(&two).witnesses([3]),
+            of(&two).bootstrap(|it| it.witnesses = [1, 2].map(Into::into).into()),
+            "all members are witnesses",
+        ),
+        (
+            of(&two).bootstrap(|it| it.witnesses = vec![1.into()]),
+            "start it with `start_witness`",
+        ),
+        (
+            of(&two).bootstrap(|it| it.witnesses = vec![3.into()]),
             "replica 3 is not among the members",
         ),
         (
@@ -274,10 +284,7 @@ fn settings_that_cannot_be_are_refused_by_name_and_leave_no_directory() {
             "heartbeat 50ms with election timeout 60ms",
         ),
     ] {
-        let error = builder
-            .start(Journal::default())
-            .expect_err(text)
-            .to_string();
+        let error = builder.start(Journal::default).expect_err(text).to_string();
         assert!(error.contains(text), "{error}");
     }
     assert!(!place.exists());
@@ -289,16 +296,19 @@ fn a_directory_in_use_and_a_port_in_use_are_refused_with_a_reason() {
     let dir = Dir::new("refused");
     let members = members(1);
     let first = start(1, &members, &dir.0);
-    let again = builder(1, &members, &dir.0).start(Journal::default());
+    let again = builder(1, &members, &dir.0).start(Journal::default);
     let error = again.expect_err("the directory is locked").to_string();
     assert!(error.contains("in use by another"), "{error}");
     let elsewhere = Dir::new("elsewhere");
-    let again = builder(1, &members, &elsewhere.0).start(Journal::default());
+    let again = builder(1, &members, &elsewhere.0).start(Journal::default);
     let error = again.expect_err("the port is taken");
     assert!(matches!(error, StartError::Cluster(_)), "{error}");
     assert!(error.to_string().contains("in use"), "{error}");
     stop([first]);
-    assert_eq!(outcome(start(1, &members, &dir.0).propose("free")), Ok(1));
+    assert_eq!(
+        outcome(start(1, &members, &dir.0).propose("free".into())),
+        Ok(1)
+    );
 }
 
 #[test]
@@ -310,7 +320,7 @@ fn the_leader_dies_and_the_others_go_on() {
         .map(|id| Some(start(id, &members, &dir.0)))
         .collect();
     assert_eq!(
-        outcome(group[0].as_ref().expect("it runs").propose("a")),
+        outcome(group[0].as_ref().expect("it runs").propose("a".into())),
         Ok(1)
     );
     let leader = until("a leader", || {
@@ -326,7 +336,7 @@ fn the_leader_dies_and_the_others_go_on() {
         let leads = other.status().leader?;
         (leads.0 != leader as u64 + 1).then_some(())
     });
-    assert_eq!(outcome(other.propose("b")), Ok(2));
+    assert_eq!(outcome(other.propose("b".into())), Ok(2));
     group[leader] = Some(start(leader as u64 + 1, &members, &dir.0));
     let back = group[leader].as_ref().expect("it runs");
     assert_eq!(commands(back), ["a", "b"]);

@@ -11,15 +11,15 @@ use std::sync::Arc;
 
 use common::durable::{Counter, Disk};
 use common::{Bound, Dir, outcome, stop, timing, until};
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::{MemoryStorage, WalStorage};
-use little_raft::engine::{self, ApplyWork, FullSnapshot, Opening, Sessions};
+use little_raft::Replica;
+use little_raft::cluster::{Codec, MemoryCluster, ReplicaId};
 use little_raft::error::{StartError, StorageError};
-use little_raft::state_machine::Stager;
+use little_raft::internals::WalStorage;
+use little_raft::raw::{Position, Stager};
 use little_raft::status::State;
-use little_raft::storage::{Base, Bootstrap};
-use little_raft::{Codec, Position, Replica, ReplicaId, Storage};
+use little_raft::storage::{Base, Bootstrap, MemoryStorage, Storage};
 use little_raft_core::{Config, Member, Membership, Now};
+use little_raft_engine::{ApplyWork, FullSnapshot, Opening, Sessions};
 
 #[test]
 fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
@@ -31,14 +31,14 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
         Replica::<Counter>::builder(id)
             .members([(1, ""), (2, ""), (3, "")])
             .timing(timing())
-            .snapshot_entries(100)
-            .cache_max(1 << 20)
+            .options(|it| it.retained_entries = Some(100))
+            .options(|it| it.cache_bytes = 1 << 20)
             .storage(logs[id as usize - 1].clone())
             .cluster(hub.link(id))
-            .start(Counter {
+            .start_any(common::prepared(Counter {
                 padding: 1_500_000,
                 ..Counter::open(&disks[id as usize - 1])
-            })
+            }))
             .expect("it starts")
     };
     let (first, second) = (start(1), start(2));
@@ -52,7 +52,7 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
     until("the log is compacted", || {
         for _ in 0..1_000 {
             total += 1;
-            assert_eq!(outcome(first.propose("+1")), Ok(total));
+            assert_eq!(outcome(first.propose("+1".into())), Ok(total));
         }
         log.entries(1, 1, 1).is_err().then_some(())
     });
@@ -67,12 +67,12 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
     // The replica deletes the received snapshot once the state machine reports its durable position.
     for _ in 0..100 {
         total += 1;
-        assert_eq!(outcome(first.propose("+1")), Ok(total));
+        assert_eq!(outcome(first.propose("+1".into())), Ok(total));
     }
     for replica in [&first, &second, &third] {
         assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(total));
     }
-    let cluster = third.cluster_id();
+    let cluster = third.status().cluster_id;
     stop([first, second, third]);
     assert_eq!(snapshots_in(&logs[2], cluster), 0);
     let again = [start(1), start(2), start(3)];
@@ -102,20 +102,23 @@ fn a_durable_machine_starts_again_after_its_log_was_cut() {
         Replica::<Counter>::builder(1)
             .members([(1, "")])
             .timing(timing())
-            .snapshot_bytes(0..=1 << 20)
+            .options(|it| it.retained_bytes = Some(1 << 20))
             .storage(WalStorage::new(&dir.0))
             .cluster(MemoryCluster::new().link(1))
-            .start(Counter::open(&disk))
+            .start_any(common::prepared(Counter::open(&disk)))
             .expect("it starts")
     };
     let replica = start();
-    let cluster = replica.cluster_id();
+    let cluster = replica.status().cluster_id;
     for total in 1..=50 {
-        assert_eq!(outcome(replica.propose(vec![0; 100 << 10])), Ok(total));
+        assert_eq!(
+            outcome(replica.propose(vec![0; 100 << 10].into())),
+            Ok(total)
+        );
     }
     stop([replica]);
     let replica = start();
-    assert_eq!(outcome(replica.propose("+1")), Ok(51));
+    assert_eq!(outcome(replica.propose("+1".into())), Ok(51));
     stop([replica]);
 
     let bootstrap = Bootstrap {
@@ -137,14 +140,14 @@ fn a_durable_machine_keeps_no_more_bytes_of_the_log_than_asked_for() {
     let replica = Replica::<Counter>::builder(1)
         .members([(1, "")])
         .timing(timing())
-        .snapshot_bytes(0..=1 << 20)
+        .options(|it| it.retained_bytes = Some(1 << 20))
         .storage(storage.clone())
         .cluster(MemoryCluster::new().link(1))
-        .start(Counter::open(&Disk::default()))
+        .start_any(common::prepared(Counter::open(&Disk::default())))
         .expect("it starts");
     let command = vec![0; 100 << 10];
     for total in 1..=50 {
-        assert_eq!(outcome(replica.propose(command.clone())), Ok(total));
+        assert_eq!(outcome(replica.propose(command.clone().into())), Ok(total));
     }
     let log = storage.reader();
     let last = replica.status().last;
@@ -165,11 +168,11 @@ fn state_ahead_of_its_own_log_is_corruption() {
             .timing(timing())
             .storage(WalStorage::new(log))
             .cluster(MemoryCluster::new().link(1))
-            .start(Counter::open(&disk))
+            .start_any(common::prepared(Counter::open(&disk)))
     };
     let add_one = |total| {
         let replica = start(&log).expect("starts");
-        assert_eq!(outcome(replica.propose("+1")), Ok(total));
+        assert_eq!(outcome(replica.propose("+1".into())), Ok(total));
         stop([replica]);
     };
     add_one(1);
@@ -229,7 +232,7 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
         sessions: Sessions::default().to_bytes(),
         view: 5_u64.to_le_bytes().to_vec(),
     };
-    engine::save(&*parts.snapshots, &base, &mut snapshot).expect("saves");
+    little_raft_engine::storage::save(&*parts.snapshots, &base, &mut snapshot).expect("saves");
     parts
         .applier
         .run(ApplyWork::Install(base))

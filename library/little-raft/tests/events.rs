@@ -8,15 +8,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use common::{Bound, Dir, Group, Journal, members, outcome, stop, timing, until};
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::MemoryStorage;
+use little_raft::Replica;
+use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::error::{StopReason, StorageError};
-use little_raft::event::{Campaign, RaftEvent, StepDown, VoteRefusal};
-use little_raft::event::{Event, Stage};
-use little_raft::record;
-use little_raft::status::State;
-use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
-use little_raft::{MemberChange, Replica, Storage};
+use little_raft::internals::{Campaign, StepDown, VoteRefusal};
+use little_raft::status::{Event, RaftEvent, Stage, State};
+use little_raft::storage::{
+    Bootstrap, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+};
+use little_raft_tools::record;
 
 /// All that was told, with the replica that told it.
 #[derive(Clone, Default)]
@@ -52,7 +52,10 @@ fn three(told: &Told) -> Group {
     for id in 1..=3 {
         let listener = told.listener(id);
         let machine = Journal::default();
-        let replica = group.builder(id).observer(listener).start(machine);
+        let replica = group
+            .builder(id)
+            .observer(listener)
+            .start(common::prepared(machine));
         group.replicas[id as usize - 1] = Some(replica.expect("it starts"));
     }
     group
@@ -115,10 +118,10 @@ fn writes_tell_the_time_of_each_stage() {
             .timing(timing())
             .data_dir(dir.0.join(id.to_string()));
         let builder = builder.observer(told.listener(*id));
-        builder.start(Journal::default()).expect("it starts")
+        builder.start(Journal::default).expect("it starts")
     });
     let replicas: Vec<_> = replicas.collect();
-    outcome(replicas[0].propose("a")).expect("it is applied");
+    outcome(replicas[0].propose("a".into())).expect("it is applied");
     told.await_from(
         1,
         "the wait for the leader",
@@ -166,10 +169,10 @@ fn an_observer_that_panics_stops_its_replica() {
             let is_received = matches!(event, Event::Received(..));
             assert!(!is_first || !is_received, "no observer");
         });
-        builder.start(Journal::default()).expect("it starts")
+        builder.start(Journal::default).expect("it starts")
     });
     let replicas: Vec<_> = replicas.collect();
-    let reason = until("it stops", || replicas[0].stopped());
+    let reason = until("it stops", || replicas[0].status().stopped);
     assert_eq!(reason, StopReason::Panic("no observer".into()));
     stop(replicas);
 }
@@ -184,11 +187,13 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
             .cluster(hub.link(id))
             .observer(told.listener(id))
     };
-    let first = builder(1).members([(1, "one")]).snapshot_entries(5);
-    let first = first.held_log_max(0).start(Journal::default());
+    let first = builder(1)
+        .members([(1, "one")])
+        .options(|it| it.snapshot_entries = 5);
+    let first = first.held_log_max(0).start(Journal::default);
     let first = first.expect("it starts");
     for _ in 0..20 {
-        outcome(first.propose("a")).expect("it is applied");
+        outcome(first.propose("a".into())).expect("it is applied");
     }
     told.await_from(
         1,
@@ -197,15 +202,15 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
     );
     until("a shorter log", || {
         // The log is cut up to the older of two snapshots.
-        outcome(first.propose("a")).expect("it is applied");
+        outcome(first.propose("a".into())).expect("it is applied");
         let told = told.0.lock().expect("no panic");
         let taken = |(_, event): &&(u64, Event)| matches!(event, Event::SnapshotTaken(_));
         (told.iter().filter(taken).count() > 1).then_some(())
     });
     let second = builder(2)
         .join_once_added([(2, "two")])
-        .cluster_id(first.cluster_id())
-        .start(Journal::default())
+        .bootstrap(|it| it.cluster_id = Some(first.status().cluster_id))
+        .start(Journal::default)
         .expect("it starts");
     let change = MemberChange::new().add(2, "two");
     outcome(first.change_members(change)).expect("it is added");
@@ -260,11 +265,11 @@ fn a_full_disk_is_told_and_so_is_its_end() {
         .storage(Narrow(MemoryStorage::new(), full.clone()))
         .cluster(MemoryCluster::new().link(1))
         .observer(told.listener(1))
-        .start(Journal::default())
+        .start(Journal::default)
         .expect("it starts");
-    outcome(replica.propose("a")).expect("it is applied");
+    outcome(replica.propose("a".into())).expect("it is applied");
     full.store(true, Ordering::SeqCst);
-    let waits = replica.propose("b");
+    let waits = replica.propose("b".into());
     told.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
     full.store(false, Ordering::SeqCst);
     told.await_from(1, "room", |event| matches!(event, Event::DiskFree));
@@ -281,7 +286,7 @@ fn the_records_of_all_replicas_make_one_story() {
     let start = |id: u64| {
         let replica = Replica::builder(id).members(members.clone());
         let replica = replica.data_dir(data_dir(id)).timing(timing());
-        replica.start(Journal::default()).expect("it starts")
+        replica.start(Journal::default).expect("it starts")
     };
     let first_leader_after = |before: u64| {
         until("the story has another leader", || {

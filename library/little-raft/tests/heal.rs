@@ -11,14 +11,14 @@ use std::time::Duration;
 use std::{fs, io};
 
 use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
-use little_raft::builtin::WalStorage;
+use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::error::{StartError, StopReason, StorageError};
-use little_raft::event::Event;
 use little_raft::heal::{Damage, HealError, Healing};
-use little_raft::members::Role;
-use little_raft::recovery::inspect_group;
-use little_raft::storage::{Bootstrap, Write};
-use little_raft::{Builder, MemberChange, Replica, ReplicaId, Storage};
+use little_raft::internals::WalStorage;
+use little_raft::status::Event;
+use little_raft::storage::{Bootstrap, Storage, Write};
+use little_raft::{Builder, Replica};
+use little_raft_tools::recover::inspect_group;
 
 /// The first command. Its bytes are found in the log by this text.
 const FIRST: &str = "the first command";
@@ -77,7 +77,7 @@ impl Group {
 
     fn try_to_start(&self, id: u64) -> Result<Replica<Journal>, StartError> {
         let builder = self.builder(id).members(self.members.clone());
-        builder.start(Journal::default())
+        builder.start(Journal::default)
     }
 
     fn start(&mut self, id: u64) {
@@ -93,7 +93,9 @@ impl Group {
     }
 
     fn propose(&self, id: u64, command: &'static str) {
-        until("a command", || outcome(self.at(id).propose(command)).ok());
+        until("a command", || {
+            outcome(self.at(id).propose(command.into())).ok()
+        });
     }
 
     /// Flips a bit of the first command in a replica's log.
@@ -114,10 +116,10 @@ impl Group {
     /// Lets a replica take snapshots until its log no longer has the first commands.
     fn compact(&self, id: u64) {
         for _ in 0..3 {
-            self.propose(id, "one more");
+            self.propose(id.into(), "one more");
             outcome(self.at(id).take_snapshot()).expect("it is taken");
         }
-        self.propose(id, "after the snapshots");
+        self.propose(id.into(), "after the snapshots");
     }
 
     fn commands(&self, id: u64) -> Vec<String> {
@@ -234,7 +236,8 @@ fn a_copy_of_a_member_that_answers_is_not_renewed() {
     assert!(
         group
             .at(1)
-            .members()
+            .status()
+            .members
             .iter()
             .all(|it| it.role == Some(Role::Voter))
     );
@@ -302,7 +305,7 @@ fn the_only_initial_member_does_not_begin_its_group_again() {
             .builder(id)
             .join(&all[0].1)
             .address(&all[id as usize - 1].1);
-        Some(builder.start(Journal::default()).expect("it joins"))
+        Some(builder.start(Journal::default).expect("it joins"))
     };
     group.replicas[1] = join(&group, 2);
     group.replicas[2] = join(&group, 3);
@@ -348,9 +351,7 @@ fn the_last_copy_is_not_given_up_for_a_second_group() {
         let hasty = group
             .builder(id)
             .adjust(|config| config.bootstrap_wait = Duration::ZERO);
-        let started = hasty
-            .members(group.members.clone())
-            .start(Journal::default());
+        let started = hasty.members(group.members.clone()).start(Journal::default);
         group.replicas[id as usize - 1] = Some(started.expect("it starts"));
     }
     for _ in 0..10 {
@@ -551,11 +552,11 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
     for (number, fault) in faults.into_iter().enumerate() {
         let data = dir.0.join(number.to_string());
         let builder = Replica::builder(1).members(members(1)).timing(timing());
-        let replica = builder.data_dir(&data).start(Journal::default());
+        let replica = builder.data_dir(&data).start(Journal::default);
         let replica = replica.expect("starts");
-        assert_eq!(outcome(replica.propose(FIRST)), Ok(1));
+        assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
         fault(&data, &data.with_extension("other")).expect("injects the fault");
-        let reason = until("the replica stops", || replica.stopped());
+        let reason = until("the replica stops", || replica.status().stopped);
         assert!(matches!(reason, StopReason::Damaged(_)), "{reason}");
         stop([replica]);
     }

@@ -7,12 +7,15 @@ use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
 
 use common::durable::{Counter, Disk};
-use common::{BOUND, Bound, Dir, outcome, response, stop, timing, until};
-use little_raft::builtin::{MemoryCluster, MemoryStorage};
+use common::{BOUND, Bound, Dir, outcome, stop, timing, until};
+use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ProposeError, StopReason};
-use little_raft::state_machine::LibraryState;
+use little_raft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
+};
 use little_raft::status::ApplyError;
-use little_raft::{Builder, Entry, Position, Replica, StateMachine, Storage};
+use little_raft::storage::{MemoryStorage, Storage};
+use little_raft::{Builder, Context, Replica};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Operation {
@@ -45,18 +48,19 @@ impl Fault {
 
 struct Faulty(Counter, Fault);
 
-impl StateMachine for Faulty {
+impl RawStateMachine for Faulty {
+    type Kind = Durable;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _: Entry<'_>) -> u64 {
-        unreachable!("a replica calls `try_apply`")
-    }
-    fn try_apply(&mut self, entry: Entry<'_>) -> io::Result<u64> {
-        if entry.command == "write" {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
+        if command == "write" {
             self.1.check(Operation::Apply)?;
         }
-        Ok(self.0.apply(entry))
+        self.0.apply(command, context)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         self.0.snapshot()
@@ -65,11 +69,15 @@ impl StateMachine for Faulty {
         self.0.restore(snapshot)?;
         self.1.check(Operation::Restore)
     }
+}
+
+impl DurableStateMachine for Faulty {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         self.1.check(Operation::Commit)?;
         self.0.commit(upto, library)
     }
-    fn durable(&self) -> Option<(Position, LibraryState)> {
+
+    fn durable(&self) -> (Position, LibraryState) {
         self.0.durable()
     }
 }
@@ -86,26 +94,31 @@ impl Host {
     fn start(&self, builder: Builder<Faulty>) -> Replica<Faulty> {
         let machine = Faulty(Counter::open(&self.disk), self.fault.clone());
         let builder = builder.timing(timing()).storage(self.log.clone());
-        builder.timeout(BOUND).start(machine).unwrap()
+        builder
+            .options(|it| it.timeout = BOUND)
+            .start_any(common::prepared(machine))
+            .unwrap()
     }
 
     fn start_alone(&self, dir: &Dir) -> Replica<Faulty> {
         let builder = Replica::builder(1).members([(1, "")]).data_dir(&dir.0);
         let replica = self.start(builder.cluster(MemoryCluster::new().link(1)));
-        outcome(replica.read_barrier()).unwrap();
+        outcome(replica.read(|_| ())).unwrap();
         replica
     }
 
     fn start_member(&self, id: u64, network: &MemoryCluster) -> Replica<Faulty> {
         let builder = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
-        let builder = builder.snapshot_entries(10).cache_max(1 << 20);
+        let builder = builder
+            .options(|it| it.retained_entries = Some(10))
+            .options(|it| it.cache_bytes = 1 << 20);
         self.start(builder.cluster(network.link(id)))
     }
 }
 
 fn paused(replica: &Replica<Faulty>) -> ApplyError {
     until("a pause", || {
-        assert_eq!(replica.stopped(), None);
+        assert_eq!(replica.status().stopped, None);
         replica.status().apply_error
     })
 }
@@ -120,17 +133,17 @@ fn failed_command_is_retried_without_repeating_others() {
     let (host, dir) = (Host::default(), Dir::new("retry-apply"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::Other);
-    let commands = replica.propose_together(["first", "write", "last"], Default::default());
+    let commands = ["first", "write"].map(|it| replica.propose(it.into()));
     assert_eq!(paused(&replica).kind, ErrorKind::Other);
     assert_eq!(
-        outcome(replica.propose("more")),
+        outcome(replica.propose("more".into())),
         Err(ProposeError::DiskFull)
     );
 
     host.fault.clear();
-    assert_eq!(response(commands), Ok(vec![1, 2, 3]));
+    assert_eq!(commands.map(outcome), [Ok(1), Ok(2)]);
     assert_eq!(replica.status().apply_error, None);
-    assert_eq!(outcome(replica.propose("more")), Ok(4));
+    assert_eq!(outcome(replica.propose("more".into())), Ok(3));
     stop([replica]);
 }
 
@@ -140,7 +153,7 @@ fn commit_is_retried_on_a_full_disk() {
     let (host, dir) = (Host::default(), Dir::new("retry-commit"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Commit, ErrorKind::StorageFull);
-    let command = replica.propose("write");
+    let command = replica.propose("write".into());
     paused(&replica);
     host.fault.clear();
     assert_eq!(outcome(command), Ok(1));
@@ -154,7 +167,7 @@ fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
     let (host, dir) = (Host::default(), Dir::new("retry-stop"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::StorageFull);
-    let command = replica.propose("write");
+    let command = replica.propose("write".into());
     paused(&replica);
     assert_eq!(outcome(replica.stop()), Ok(()));
     assert!(matches!(outcome(command), Err(ProposeError::Unknown(_))));
@@ -176,8 +189,8 @@ fn corruption_and_failed_sync_stop_the_replica_without_a_skip() {
         let (host, dir) = (Host::default(), Dir::new("retry-never"));
         let replica = host.start_alone(&dir);
         host.fault.set(operation, kind);
-        assert!(outcome(replica.propose("write")).is_err());
-        until("the replica to stop", || replica.stopped());
+        assert!(outcome(replica.propose("write".into())).is_err());
+        until("the replica to stop", || replica.status().stopped);
         let reason = outcome(replica.stop());
         assert!(matches!(reason, Err(StopReason::Machine(_))), "{reason:?}");
         assert!(!dir.0.join("skips").exists());
@@ -193,12 +206,12 @@ fn paused_leader_transfers_leadership() {
     let old = leader.0 as usize - 1;
     let other = &replicas[(old + 1) % 3];
     hosts[old].fault.set(Operation::Apply, ErrorKind::Other);
-    assert_eq!(outcome(other.propose("write")), Ok(1));
+    assert_eq!(outcome(other.propose("write".into())), Ok(1));
     paused(&replicas[old]);
     until("a new leader", || {
         other.status().leader.filter(|it| *it != leader)
     });
-    assert_eq!(outcome(other.propose("write")), Ok(2));
+    assert_eq!(outcome(other.propose("write".into())), Ok(2));
 
     hosts[old].fault.clear();
     assert_eq!(count(&replicas[old]), 2);
@@ -215,7 +228,7 @@ fn snapshot_is_restored_once_there_is_space() {
     stop([third]);
     let is_compacted = |host: &Host| host.log.reader().entries(1, 1, 1).is_err();
     let total = until("compacted logs", || {
-        let commands: Vec<_> = (0..1_000).map(|_| first.propose("write")).collect();
+        let commands: Vec<_> = (0..1_000).map(|_| first.propose("write".into())).collect();
         let total = commands.into_iter().map(|it| outcome(it).unwrap()).max();
         total.filter(|_| hosts[..2].iter().all(is_compacted))
     });

@@ -4,8 +4,9 @@
 mod common;
 
 use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
+use little_raft::cluster::{MemberChange, ReplicaId};
 use little_raft::error::StartError;
-use little_raft::{Builder, MemberChange, Replica, ReplicaId};
+use little_raft::{Builder, Replica};
 
 type Members = Vec<(u64, String)>;
 
@@ -16,12 +17,12 @@ fn builder(id: u64, dir: &Dir) -> Builder<Journal> {
 
 fn bootstrap(id: u64, initial_members: &Members, dir: &Dir) -> Replica<Journal> {
     let initial_member = builder(id, dir).members(initial_members.clone());
-    initial_member.start(Journal::default()).expect("it starts")
+    initial_member.start(Journal::default).expect("it starts")
 }
 
 fn join(id: u64, address: &str, at: &str, dir: &Dir) -> Result<Replica<Journal>, StartError> {
     let newcomer = builder(id, dir).join(at).address(address);
-    newcomer.start(Journal::default())
+    newcomer.start(Journal::default)
 }
 
 fn address_of(id: u64, by: &Replica<Journal>) -> Option<String> {
@@ -47,7 +48,7 @@ fn a_replica_joins_by_the_address_of_any_member() {
         .pop()
         .expect("one more than the initial members");
     let group = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(group[0].propose("x")).expect("a majority is up");
+    outcome(group[0].propose("x".into())).expect("a majority is up");
     let leader = until("a leader", || group[0].status().leader);
     let follower = initial_members
         .iter()
@@ -59,7 +60,7 @@ fn a_replica_joins_by_the_address_of_any_member() {
         let votes = status.members.iter().filter(|it| it.role.is_some()).count() == 4;
         votes.then_some(())
     });
-    outcome(newcomer.propose("y")).expect("it proposes");
+    outcome(newcomer.propose("y".into())).expect("it proposes");
     // Later starts ask nobody.
     stop([newcomer]);
     let again = join(4, &fourth, "127.0.0.1:1", &dir).expect("it starts again");
@@ -100,15 +101,17 @@ fn a_majority_comes_back_at_other_addresses() {
     let mut initial_members = members(5);
     let new = initial_members.split_off(3);
     let [first, second, third] = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(first.propose("x")).expect("a majority is up");
+    outcome(first.propose("x".into())).expect("a majority is up");
     stop([second, third]);
     let [second, third] = [(2, &new[0].1), (3, &new[1].1)].map(|(id, address)| {
         let moved = builder(id, &dir)
             .members(initial_members.clone())
             .address(address);
-        moved.start(Journal::default()).expect("it starts")
+        moved.start(Journal::default).expect("it starts")
     });
-    until("they find each other", || outcome(second.propose("y")).ok());
+    until("they find each other", || {
+        outcome(second.propose("y".into())).ok()
+    });
     for replica in [&first, &second, &third] {
         until_recorded(replica, &[(2, &new[0].1), (3, &new[1].1)]);
     }
@@ -122,7 +125,7 @@ fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
     let mut initial_members = members(5);
     let new = initial_members.split_off(3);
     let [first, second, third] = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(first.propose("x")).expect("a majority is up");
+    outcome(first.propose("x".into())).expect("a majority is up");
     stop([third]);
     let fourth = join(4, &new[0].1, &initial_members[0].1, &dir).expect("it joins");
     until("the new one leads", || {
@@ -134,8 +137,8 @@ fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
     let moved = builder(3, &dir)
         .members(initial_members.clone())
         .address(&new[1].1);
-    let third = moved.start(Journal::default()).expect("it starts");
-    until("it is found", || outcome(third.propose("y")).ok());
+    let third = moved.start(Journal::default).expect("it starts");
+    until("it is found", || outcome(third.propose("y".into())).ok());
 }
 
 /// Nobody else can tell them where the other is. Fails if they are recorded one after the other: each has the other's address.
@@ -145,16 +148,18 @@ fn two_swap_their_addresses() {
     let dir = Dir::new("swapped");
     let initial_members = members(2);
     let group = [1, 2].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(group[0].propose("x")).expect("both are up");
+    outcome(group[0].propose("x".into())).expect("both are up");
     stop(group);
     let swapped = [(1, &initial_members[1].1), (2, &initial_members[0].1)];
     let [first, second] = swapped.map(|(id, address)| {
         let moved = builder(id, &dir)
             .members(initial_members.clone())
             .address(address);
-        moved.start(Journal::default()).expect("it starts")
+        moved.start(Journal::default).expect("it starts")
     });
-    until("they find each other", || outcome(first.propose("y")).ok());
+    until("they find each other", || {
+        outcome(first.propose("y".into())).ok()
+    });
     until_recorded(
         &second,
         &swapped.map(|(id, address)| (id, address.as_str())),

@@ -14,26 +14,29 @@ use std::str;
 use std::time::Duration;
 
 use common::{Bound, Dir, outcome, response};
-use little_raft::Codec;
-use little_raft::builtin::MemoryCluster;
-use little_raft::cluster::Message;
+use little_raft::cluster::{Codec, MemoryCluster, Message, ReplicaId, Role};
 use little_raft::error::DecodeError;
-use little_raft::members::Role;
-use little_raft::state_machine::ResponseCodec;
-use little_raft::{Bytes, Entry, Once, ProposeOptions, Replica, ReplicaId, StateMachine};
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::request::{Once, ProposeOptions};
+use little_raft::{Context, Replica};
 
 /// The state machine that wrote the kept data directory. It must not change either.
 #[derive(Default)]
 struct Journal(Vec<String>);
 
-impl StateMachine for Journal {
+impl RawStateMachine for Journal {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = usize;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: Entry<'_>) -> usize {
-        let command = String::from_utf8_lossy(entry.command);
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<usize>> = Some(Encoding::MESSAGE_PACK);
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<usize> {
+        let command = String::from_utf8_lossy(&command);
         self.0.push(command.into_owned());
-        self.0.len()
+        Ok(self.0.len())
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok(self.0.join("\n").into_bytes())
@@ -47,11 +50,6 @@ impl StateMachine for Journal {
     fn digest(&self) -> Option<u64> {
         Some(self.0.iter().map(|command| command.len() as u64).sum())
     }
-    fn response_codec() -> Option<ResponseCodec<usize>> {
-        let decode = |bytes: Bytes| str::from_utf8(&bytes).ok()?.parse().ok();
-        let encode = |count: &usize| count.to_string().into();
-        Some(ResponseCodec::with(encode, decode))
-    }
 }
 
 /// The directory has four segments, two snapshots, two terms, and all kinds of entries.
@@ -62,10 +60,10 @@ fn a_kept_data_directory_is_read() {
     write_files(include_str!("kept/directory.txt"), &dir.0);
     let replica = Replica::<Journal>::builder(1)
         .members([(1, "one:7001")])
-        .cluster_token("kept")
+        .bootstrap(|it| it.token = "kept".into())
         .data_dir(&dir.0)
         .cluster(MemoryCluster::new().link(1))
-        .start(Journal::default())
+        .start(Journal::default)
         .expect("it starts");
 
     let commands = outcome(replica.read(|journal| journal.0.clone()));
@@ -98,11 +96,13 @@ fn a_kept_data_directory_is_read() {
             number,
             settled: 1,
         };
-        let retried =
-            replica.propose_with(format!("command {count}"), ProposeOptions::new().once(once));
+        let retried = replica.propose_with(
+            format!("command {count}").into(),
+            ProposeOptions::new().once(once),
+        );
         assert_eq!(response(retried), Ok(count));
     }
-    assert_eq!(outcome(replica.propose("command 61")), Ok(61));
+    assert_eq!(outcome(replica.propose("command 61".into())), Ok(61));
 }
 
 /// Each message has three lines: its name, its values, and its bytes.
@@ -126,7 +126,7 @@ fn kept_messages_are_read_and_written_alike() {
     for kind in (0..=u8::MAX).filter(|kind| !kinds.contains(kind) && !NEWER_KINDS.contains(kind)) {
         let message = Message::from_bytes([&envelope[..], &[kind]].concat().into());
         let is_unknown =
-            matches!(message, Err(DecodeError::Unknown(_, value)) if value == kind.into());
+            matches!(message, Err(DecodeError::Unknown(_, value)) if value == u64::from(kind));
         assert!(is_unknown, "no kept message has the kind {kind}");
     }
 }

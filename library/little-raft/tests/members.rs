@@ -10,21 +10,21 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use common::{Dir, Group, Journal, members, outcome, stop, timing, until};
+use little_raft::Replica;
+use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::error::{ProposeError, StopReason};
-use little_raft::members::Role;
 use little_raft::status::State;
-use little_raft::{MemberChange, Replica, ReplicaId};
 
 fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = Replica::builder(id).members(members.to_vec());
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
-    builder.start(Journal::default()).expect("it starts")
+    builder.start(Journal::default).expect("it starts")
 }
 
 fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = Replica::builder(id).join_once_added(members.to_vec());
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
-    builder.start(Journal::default()).expect("it starts")
+    builder.start(Journal::default).expect("it starts")
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
@@ -74,7 +74,7 @@ fn a_group_is_rolled_to_new_replicas_under_load() {
         let left = outcome(group[COUNT].change_members(away)).expect("it leaves");
         assert!(left.member(ReplicaId(old as u64)).is_none());
         let gone = group.remove(0);
-        let reason = until("the removed replica stops", || gone.stopped());
+        let reason = until("the removed replica stops", || gone.status().stopped);
         assert_eq!(reason, StopReason::Removed);
         members.remove(0);
         if let Some(next) = everybody.get(old + COUNT) {
@@ -103,7 +103,7 @@ fn a_group_is_rolled_to_new_replicas_under_load() {
     common::stop(group);
     let group: Vec<_> = ids.iter().map(|id| join(*id, &members, &dir.0)).collect();
     assert_eq!(voters(&group[0]), ids);
-    outcome(group[0].propose("on")).expect("the group goes on");
+    outcome(group[0].propose("on".into())).expect("the group goes on");
 }
 
 /// Proposes commands until `stop` is set. Returns the acknowledged ones.
@@ -114,7 +114,7 @@ fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
             break;
         }
         let command = format!("command {number}");
-        match outcome(replica.propose(command.clone())) {
+        match outcome(replica.propose(command.clone().into())) {
             Ok(_) => acknowledged.push(command),
             Err(ProposeError::Unknown(_) | ProposeError::NoLeader) => {}
             Err(error) => panic!("{error}"),
@@ -132,11 +132,11 @@ fn a_leader_that_removes_itself_hands_over_and_stops() {
         .change_members(MemberChange::new().remove(leader));
     let left = outcome(removed).expect("it leaves");
     assert_eq!(left.members.len(), 2);
-    let reason = until("it stops", || group.at(leader).stopped());
+    let reason = until("it stops", || group.at(leader).status().stopped);
     assert_eq!(reason, StopReason::Removed);
     assert!(!reason.is_failure());
     assert_eq!(
-        outcome(group.at(leader).propose("x")),
+        outcome(group.at(leader).propose("x".into())),
         Err(ProposeError::Stopped)
     );
     let other = if leader == 1 { 2 } else { 1 };
@@ -145,21 +145,21 @@ fn a_leader_that_removes_itself_hands_over_and_stops() {
         let followed = group.at(other).status().leader;
         followed.filter(|it| it.0 != leader)
     });
-    outcome(group.at(other).propose("on")).expect("the others go on");
+    outcome(group.at(other).propose("on".into())).expect("the others go on");
 }
 
 #[test]
 fn what_cant_be_changed_is_refused_with_the_reason() {
     let group = Group::new(3);
     let (leader, follower) = (group.leader(), group.follower());
-    outcome(group.at(leader).propose("x")).expect("it leads");
+    outcome(group.at(leader).propose("x".into())).expect("it leads");
     let version = until("the data directories are bound", || {
         let status = group.at(follower).status();
         let bound = status.members.iter().all(|it| it.directory_id.is_some());
         bound.then_some(status.members_version)
     });
     let soon = || MemberChange::new().within(Duration::from_secs(5));
-    let alike = little_raft::Timing {
+    let alike = little_raft::config::Timing {
         heartbeat: Duration::from_secs(1),
         election: Duration::from_secs(1),
     };
@@ -176,8 +176,9 @@ fn what_cant_be_changed_is_refused_with_the_reason() {
             &format!("at version {version}, not at {}", version + 7),
         ),
         (soon().add(7, ""), "is the address of replica 1"),
-        (soon().set_timing(alike), "heartbeat 1s"),
     ];
+    let rejected = outcome(group.at(1).set_timing(alike)).expect_err("it is invalid");
+    assert!(rejected.to_string().contains("heartbeat 1s"), "{rejected}");
     for (change, text) in refused {
         for id in [leader, follower] {
             let error = outcome(group.at(id).change_members(change.clone()));
@@ -198,18 +199,17 @@ fn leadership_returns_to_the_preferred_and_timing_is_one_for_all() {
     until("it leads", || (group.leader() == preferred).then_some(()));
     group.kill(preferred);
     let other = group.leader();
-    outcome(group.at(other).propose("x")).expect("the others go on");
+    outcome(group.at(other).propose("x".into())).expect("the others go on");
     group.start(preferred);
     until("it leads again", || {
         let status = group.at(preferred).status();
         (status.state == State::Leader).then_some(())
     });
-    let slow = little_raft::Timing {
+    let slow = little_raft::config::Timing {
         heartbeat: Duration::from_millis(70),
         election: Duration::from_millis(900),
     };
-    let change = MemberChange::new().set_timing(slow);
-    let changed = outcome(group.at(other).change_members(change)).expect("it is changed");
+    let changed = outcome(group.at(other).set_timing(slow)).expect("it is changed");
     assert_eq!(changed.timing, Some(slow));
     for replica in group.running() {
         let uses_it = || (replica.status().timing == slow).then_some(());
@@ -231,30 +231,29 @@ fn an_initial_member_moves_to_another_address() {
     stop([third]);
     let change = MemberChange::new().set_address(3, &there);
     outcome(first.change_members(change)).expect("two are a majority");
-    outcome(second.propose("x")).expect("it goes on");
+    outcome(second.propose("x".into())).expect("it goes on");
     let third = Replica::builder(3)
         .members(initial_members.clone())
         .listen(&there);
     let third = third.data_dir(dir.0.join("3")).timing(timing());
-    let third = third.start(Journal::default()).expect("it starts");
+    let third = third.start(Journal::default).expect("it starts");
     assert_eq!(commands(&third), ["x"]);
 }
 
 #[test]
 fn a_leader_that_stops_hands_over_first() {
-    let slow = little_raft::Timing {
+    let slow = little_raft::config::Timing {
         heartbeat: Duration::from_millis(100),
         election: Duration::from_secs(8),
     };
     let mut group = Group::new(3);
-    let change = MemberChange::new().set_timing(slow);
     let leader = group.leader();
-    outcome(group.at(leader).change_members(change)).expect("it is changed");
+    outcome(group.at(leader).set_timing(slow)).expect("it is changed");
     let begun = Instant::now();
     group.kill(leader);
     let successor = group.leader();
     assert_ne!(successor, leader);
-    outcome(group.at(successor).propose("on")).expect("it leads");
+    outcome(group.at(successor).propose("on".into())).expect("it leads");
     let took = begun.elapsed();
     assert!(took < slow.election, "an election takes as long: {took:?}");
 }

@@ -6,14 +6,18 @@ mod common;
 use std::time::{Duration, Instant};
 
 use common::{Group, Journal, outcome, response, until};
+use little_raft::Builder;
+use little_raft::cluster::ReplicaId;
 use little_raft::error::{ProposeError, ReadError, TransferError};
-use little_raft::{Builder, ProposeOptions, ReplicaId, Storage, Timing};
+use little_raft::request::ProposeOptions;
+use little_raft::storage::Storage;
 
 #[test]
 fn what_is_proposed_on_any_replica_is_read_on_every_replica() {
     let group = Group::new(3);
     for id in 1..=3 {
-        let length = outcome(group.at(id).propose(format!("from {id}"))).expect("it is applied");
+        let length =
+            outcome(group.at(id).propose(format!("from {id}").into())).expect("it is applied");
         assert_eq!(length as u64, id);
     }
     for id in 1..=3 {
@@ -28,18 +32,18 @@ fn what_is_proposed_on_any_replica_is_read_on_every_replica() {
 #[test]
 fn a_single_replica_is_a_majority() {
     let group = Group::new(1);
-    assert_eq!(outcome(group.at(1).propose("a")), Ok(1));
-    assert_eq!(outcome(group.at(1).read_barrier()), Ok(()));
+    assert_eq!(outcome(group.at(1).propose("a".into())), Ok(1));
+    assert_eq!(outcome(group.at(1).read(|_| ())), Ok(()));
 }
 
 #[test]
 fn the_group_goes_on_without_its_leader_and_takes_it_back() {
     let mut group = Group::new(3);
     let leader = group.leader();
-    assert_eq!(outcome(group.at(leader).propose("before")), Ok(1));
+    assert_eq!(outcome(group.at(leader).propose("before".into())), Ok(1));
     group.kill(leader);
     let other = group.follower();
-    assert_eq!(outcome(group.at(other).propose("without")), Ok(2));
+    assert_eq!(outcome(group.at(other).propose("without".into())), Ok(2));
     group.start(leader);
     let commands = outcome(group.at(leader).read(|journal| journal.commands.clone()));
     assert_eq!(commands.expect("it is read"), ["before", "without"]);
@@ -48,7 +52,7 @@ fn the_group_goes_on_without_its_leader_and_takes_it_back() {
 #[test]
 fn a_proposal_waits_for_a_leader_or_its_deadline() {
     let mut group = Group::with(3, |builder| {
-        builder.timeout(std::time::Duration::from_millis(300))
+        builder.options(|it| it.timeout = std::time::Duration::from_millis(300))
     });
     let leader = group.leader();
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
@@ -58,32 +62,33 @@ fn a_proposal_waits_for_a_leader_or_its_deadline() {
         group.at(leader).status().leader.is_none().then_some(())
     });
     assert_eq!(
-        outcome(group.at(leader).propose("lost")),
+        outcome(group.at(leader).propose("lost".into())),
         Err(ProposeError::NoLeader)
     );
     assert_eq!(
-        outcome(group.at(leader).read_barrier()),
+        outcome(group.at(leader).read(|_| ())),
         Err(ReadError::NoLeader)
     );
-    let waiting = group.at(leader).propose("found");
+    let waiting = group.at(leader).propose("found".into());
     group.start(others[0]);
     assert_eq!(outcome(waiting), Ok(1));
 }
 
 #[test]
 fn a_straggler_catches_up_by_a_snapshot() {
-    let quick = |builder: little_raft::Builder<Journal>| builder.snapshot_entries(50);
+    let quick =
+        |builder: little_raft::Builder<Journal>| builder.options(|it| it.snapshot_entries = 50);
     let mut group = Group::with(3, quick);
     let straggler = group.follower();
     group.kill(straggler);
     let leader = group.leader();
     let long = "x".repeat(20_000);
     for i in 0..400 {
-        let applied = outcome(group.at(leader).propose(format!("{i} {long}")));
+        let applied = outcome(group.at(leader).propose(format!("{i} {long}").into()));
         assert_eq!(applied, Ok(i + 1));
     }
     until("the log is compacted", || {
-        let reader = little_raft::Storage::reader(&group.storages[leader as usize - 1]);
+        let reader = little_raft::storage::Storage::reader(&group.storages[leader as usize - 1]);
         reader.entries(1, 1, 1).is_err().then_some(())
     });
     group.start_with(straggler, common::Journal::default(), quick);
@@ -93,15 +98,21 @@ fn a_straggler_catches_up_by_a_snapshot() {
             .read(|journal| (journal.commands.len(), journal.restored)),
     );
     assert_eq!(seen, Ok((400, 1)));
-    assert_eq!(outcome(group.at(straggler).propose("after")), Ok(401));
+    assert_eq!(
+        outcome(group.at(straggler).propose("after".into())),
+        Ok(401)
+    );
 }
 
 #[test]
 fn all_start_again_on_what_they_remember() {
-    let mut group = Group::with(3, |builder| builder.snapshot_entries(30));
+    let mut group = Group::with(3, |builder| builder.options(|it| it.snapshot_entries = 30));
     let leader = group.leader();
     for i in 0..100 {
-        assert_eq!(outcome(group.at(leader).propose(format!("{i}"))), Ok(i + 1));
+        assert_eq!(
+            outcome(group.at(leader).propose(format!("{i}").into())),
+            Ok(i + 1)
+        );
     }
     for id in 1..=3 {
         group.kill(id);
@@ -115,50 +126,31 @@ fn all_start_again_on_what_they_remember() {
     }
 }
 
-/// `select!` drops a future in this way when another branch completes first.
-#[test]
-fn who_stops_waiting_for_a_change_misses_none() {
-    let group = Group::new(1);
-    group.leader();
-    let mut watch = group.at(1).watch_status();
-    let quiet = Duration::from_millis(200);
-    while watch.next().wait_timeout(quiet).is_ok() {}
-    drop(watch.next());
-    let timing = Timing {
-        election: Duration::from_secs(2),
-        ..common::timing()
-    };
-    group.at(1).set_timing(timing).expect("it can work");
-    let status = outcome(watch.next()).expect("it runs");
-    assert_eq!(status.timing, timing);
-    assert!(watch.next().wait_timeout(quiet).is_err(), "it was told");
-    assert_eq!(outcome(group.at(1).stop()), Ok(()));
-    let status = outcome(watch.next()).expect("the end is told first");
-    assert!(status.stopped.is_some());
-    assert_eq!(outcome(watch.next()), Err(little_raft::status::WatchEnded));
-}
-
 #[test]
 fn leadership_is_handed_over_and_watched() {
     let group = Group::new(3);
     let leader = group.leader();
-    let mut watch = group.at(leader).watch_status();
-    let first = outcome(watch.next()).expect("it runs");
+    let mut seen = 0;
+    let mut next = || {
+        let status = outcome(group.at(leader).status_when(move |it| it.revision > seen));
+        status.inspect(|status| seen = status.revision)
+    };
+    let first = next().expect("it runs");
     assert_eq!(first.id.0, leader);
     let to = group.follower();
     let asked = group.at(leader).transfer_leadership(Some(to.into()));
     assert_eq!(outcome(asked), Ok(to.into()));
     let seen = loop {
-        let status = outcome(watch.next()).expect("it runs");
+        let status = next().expect("it runs");
         if status.leader == Some(to.into()) {
             break status;
         }
     };
     assert_eq!(seen.state, little_raft::status::State::Follower);
-    assert_eq!(outcome(group.at(leader).propose("forwarded")), Ok(1));
+    assert_eq!(outcome(group.at(leader).propose("forwarded".into())), Ok(1));
     assert_eq!(outcome(group.at(leader).stop()), Ok(()));
     let last = loop {
-        let status = outcome(watch.next()).expect("the end is told first");
+        let status = next().expect("the end is told first");
         if status.stopped.is_some() {
             break status;
         }
@@ -167,7 +159,7 @@ fn leadership_is_handed_over_and_watched() {
         last.stopped,
         Some(little_raft::error::StopReason::Requested)
     );
-    assert_eq!(outcome(watch.next()), Err(little_raft::status::WatchEnded));
+    assert_eq!(next(), Err(little_raft::error::StopReason::Requested));
 }
 
 #[test]
@@ -188,7 +180,7 @@ fn a_leader_that_nobody_takes_over_from_says_so_and_leads_on() {
     group.hub.isolate(follower);
     let to_the_lost = group.at(leader).transfer_leadership(Some(follower.into()));
     assert_eq!(outcome(to_the_lost), Err(TransferError::NotTaken));
-    assert_eq!(outcome(group.at(leader).propose("on")), Ok(1));
+    assert_eq!(outcome(group.at(leader).propose("on".into())), Ok(1));
 }
 
 #[test]
@@ -215,27 +207,30 @@ fn a_leader_without_a_successor_says_that_it_has_none() {
 fn timing_changes_while_it_runs() {
     let group = Group::new(3);
     let leader = group.leader();
-    let slow = little_raft::Timing {
+    let slow = little_raft::config::Timing {
         heartbeat: std::time::Duration::from_secs(1),
         election: std::time::Duration::from_secs(30),
     };
-    for replica in group.running() {
-        replica.set_timing(slow).expect("they fit");
-    }
-    let useless = little_raft::Timing {
+    outcome(group.at(leader).set_timing(slow)).expect("they fit");
+    let useless = little_raft::config::Timing {
         heartbeat: slow.election,
         election: slow.heartbeat,
     };
     group
         .at(leader)
         .set_timing(useless)
+        .wait()
         .expect_err("they don't");
-    assert_eq!(outcome(group.at(leader).propose("on")), Ok(1));
+    assert_eq!(outcome(group.at(leader).propose("on".into())), Ok(1));
 }
 
 #[test]
 fn a_snapshot_takes_the_time_it_is_given() {
-    let slowly = |builder: Builder<Journal>| builder.snapshot_entries(20).snapshot_rate(500_000);
+    let slowly = |builder: Builder<Journal>| {
+        builder
+            .options(|it| it.snapshot_entries = 20)
+            .options(|it| it.snapshot_rate = Some(500_000))
+    };
     let mut group = Group::with(3, slowly);
     let straggler = group.follower();
     group.kill(straggler);
@@ -246,7 +241,7 @@ fn a_snapshot_takes_the_time_it_is_given() {
     until("the log begins after what it has", || {
         count += 1;
         let command = format!("{count:0>4000}");
-        outcome(group.at(leader).propose(command)).expect("a majority is up");
+        outcome(group.at(leader).propose(command.into())).expect("a majority is up");
         (count >= 100 && log.entries(10, 10, 1).is_err()).then_some(())
     });
     let begun = Instant::now();
@@ -269,7 +264,7 @@ fn a_proposal_whose_condition_fails_is_not_applied() {
             response(
                 group
                     .at(id)
-                    .propose_with("x", ProposeOptions::new().in_term(term)),
+                    .propose_with("x".into(), ProposeOptions::new().in_term(term)),
             )
         };
         let wanted = current + 1;

@@ -10,9 +10,9 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use common::{Bound, Group, Journal, outcome, until};
-use little_raft::builtin::MemoryStorage;
-use little_raft::cluster::{Inbox, Message};
-use little_raft::{Cluster, Replica, ReplicaId};
+use little_raft::cluster::{Inbox, Message, ReplicaId};
+use little_raft::storage::MemoryStorage;
+use little_raft::{Cluster, Replica};
 
 /// A stopping replica still serves the waiting reads, and one of these may stop it again.
 #[test]
@@ -33,7 +33,7 @@ fn a_read_that_stops_a_replica_which_is_stopping_ends() {
     let second = group.at(1).read_stale(move |_| drop(replica.stop()));
     let replica = group.at(1).clone();
     let stopping = replica.stop();
-    until("it stops", || group.at(1).stopped());
+    until("it stops", || group.at(1).status().stopped);
     let_go.send(()).expect("the read waits");
     assert_eq!(outcome(stopping), Ok(()));
     assert!(first.join().expect("no panic").is_ok());
@@ -49,7 +49,7 @@ fn dropping_the_last_clone_waits_for_nothing() {
     let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
     hangs.store(true, Ordering::SeqCst);
     group.start_with(1, machine, |builder| builder);
-    drop(group.at(1).propose("stuck"));
+    drop(group.at(1).propose("stuck".into()));
     until("it hangs", || is_stuck.load(Ordering::SeqCst).then_some(()));
     let stopping = group.at(1).stop();
     drop(group.replicas[0].take());
@@ -58,7 +58,7 @@ fn dropping_the_last_clone_waits_for_nothing() {
     hangs.store(false, Ordering::SeqCst);
     assert_eq!(outcome(stopping), Ok(()));
     group.start(1);
-    assert_eq!(outcome(group.at(1).propose("on")), Ok(2));
+    assert_eq!(outcome(group.at(1).propose("on".into())), Ok(2));
 }
 
 struct Unstartable;
@@ -80,7 +80,7 @@ fn a_cluster_that_panics_at_the_start_reaches_its_caller() {
         .members([(1, "")])
         .storage(MemoryStorage::new())
         .cluster(Unstartable);
-    let started = catch_unwind(AssertUnwindSafe(|| builder.start(Journal::default())));
+    let started = catch_unwind(AssertUnwindSafe(|| builder.start(Journal::default)));
     let panic = started.expect_err("nobody has caught it");
     assert_eq!(panic.downcast_ref(), Some(&"told to"));
 }

@@ -7,11 +7,14 @@ use std::io::{self, Read};
 use std::time::Duration;
 
 use common::{BOUND, Bound, Group, Journal, outcome, timing, until};
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::MemoryStorage;
+use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ProposeError, UnknownCause};
+use little_raft::internals::to_unix_nanos;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::request::ProposeOptions;
 use little_raft::status::Status;
-use little_raft::{Entry, ProposeOptions, Replica, StateMachine};
+use little_raft::storage::MemoryStorage;
+use little_raft::{Context, Replica};
 
 fn within(time: Duration) -> ProposeOptions {
     ProposeOptions::new().within(time)
@@ -27,7 +30,7 @@ fn a_command_is_proposed_until_its_outcome_is_known() {
             let command = format!("{round}: {number}");
             group
                 .at(1 + number % 3)
-                .propose_with(command, within(BOUND))
+                .propose_with(command.into(), within(BOUND))
         });
         let proposed: Vec<_> = proposed.collect();
         group.hub.isolate(leader);
@@ -52,8 +55,8 @@ fn a_command_is_proposed_until_its_outcome_is_known() {
 fn a_command_without_a_leader_is_given_up_in_time() {
     let group = Group::new(3);
     let leader = group.leader();
-    let first =
-        outcome(group.at(leader).propose_with("first", within(BOUND))).expect("it is applied");
+    let first = outcome(group.at(leader).propose_with("first".into(), within(BOUND)))
+        .expect("it is applied");
     assert_eq!(first.response, 1);
     let status = outcome(
         group
@@ -63,7 +66,7 @@ fn a_command_without_a_leader_is_given_up_in_time() {
     assert!(status.is_ok());
     group.hub.isolate(leader);
     let soon = Duration::from_millis(100);
-    let lost = outcome(group.at(leader).propose_with("lost", within(soon)));
+    let lost = outcome(group.at(leader).propose_with("lost".into(), within(soon)));
     assert_eq!(
         lost,
         Err(ProposeError::Unknown(UnknownCause::TimeLimit)),
@@ -71,7 +74,7 @@ fn a_command_without_a_leader_is_given_up_in_time() {
     );
     let alone = |status: &Status| status.leader.is_none();
     outcome(group.at(leader).status_when(alone)).expect("it steps down");
-    let none = outcome(group.at(leader).propose_with("none", within(soon)));
+    let none = outcome(group.at(leader).propose_with("none".into(), within(soon)));
     assert_eq!(none, Err(ProposeError::NoLeader));
 }
 
@@ -81,8 +84,8 @@ fn a_replica_that_stops_ends_all_waits() {
     let alone = Replica::builder(1).members([(1, ""), (2, "")]);
     let alone = alone.storage(MemoryStorage::new()).timing(timing());
     let replica = alone.cluster(MemoryCluster::new().link(1));
-    let replica = replica.start(Journal::default()).expect("it starts");
-    let proposed = replica.propose_with("x", within(BOUND));
+    let replica = replica.start(Journal::default).expect("it starts");
+    let proposed = replica.propose_with("x".into(), within(BOUND));
     let never = replica.status_when(|status| status.leader.is_some());
     outcome(replica.stop()).expect("nothing has failed");
     assert_eq!(outcome(proposed), Err(ProposeError::Stopped));
@@ -94,7 +97,8 @@ fn a_snapshot_is_taken_on_request() {
     let group = Group::new(1);
     let mut index = 0;
     for count in 1..=3 {
-        let applied = outcome(group.at(1).propose_with("x", within(BOUND))).expect("it is applied");
+        let applied =
+            outcome(group.at(1).propose_with("x".into(), within(BOUND))).expect("it is applied");
         let snapshots = [(); 2].map(|()| group.at(1).take_snapshot());
         for snapshot in snapshots {
             let taken = outcome(snapshot).expect("it is taken");
@@ -119,26 +123,32 @@ struct Alarms {
     rung: Vec<(u64, u64)>,
 }
 
-impl StateMachine for Alarms {
+impl RawStateMachine for Alarms {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: Entry<'_>) -> u64 {
-        let millis: u64 = String::from_utf8_lossy(entry.command)
-            .parse()
-            .expect("a number");
-        let at = entry.time + millis * 1_000_000;
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
+        let millis: u64 = String::from_utf8_lossy(&command).parse().expect("a number");
+        let at = to_unix_nanos(context.time) + millis * 1_000_000;
         self.set.push(at);
         self.set.sort();
-        at
+        Ok(at)
     }
-    fn wake_at(&self) -> Option<u64> {
-        self.set.first().copied()
+    fn wake_at(&self) -> Option<std::time::SystemTime> {
+        self.set
+            .first()
+            .copied()
+            .map(little_raft::internals::from_unix_nanos)
     }
-    fn wake(&mut self, entry: Entry<'_>) {
-        let count = self.set.partition_point(|at| *at <= entry.time);
+    fn wake(&mut self, context: &Context) {
+        let now = to_unix_nanos(context.time);
+        let count = self.set.partition_point(|at| *at <= now);
         let due = self.set.drain(..count);
-        self.rung.extend(due.map(|at| (at, entry.time)));
+        self.rung.extend(due.map(|at| (at, now)));
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Err(io::Error::other("the test needs none"))
@@ -156,12 +166,12 @@ fn a_state_machine_is_woken_at_its_time_on_all_replicas_alike() {
     let replicas = [1, 2, 3].map(|id: u64| {
         let replica = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
         let replica = replica.storage(MemoryStorage::new()).timing(timing());
-        let replica = replica.cluster(hub.link(id)).start(Alarms::default());
+        let replica = replica.cluster(hub.link(id)).start(Alarms::default);
         replica.expect("it starts")
     });
     let mut set = Vec::new();
     for millis in ["50", "700", "710"] {
-        set.push(outcome(replicas[0].propose(millis)).expect("it is set"));
+        set.push(outcome(replicas[0].propose(millis.into())).expect("it is set"));
     }
     let rung = |at: usize, count: usize| {
         until("the alarms ring", || {

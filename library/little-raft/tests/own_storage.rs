@@ -6,12 +6,13 @@ mod common;
 use std::sync::Arc;
 
 use common::{Bound, Journal, outcome, stop, timing};
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::MemoryStorage;
+use little_raft::Replica;
+use little_raft::cluster::MemoryCluster;
 use little_raft::error::{StartError, StorageError};
-use little_raft::storage::Restored;
-use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
-use little_raft::{Position, Replica, Storage};
+use little_raft::raw::Position;
+use little_raft::storage::{
+    Bootstrap, LogReader, MemoryStorage, Opened, Restored, SnapshotFiles, Space, Storage, Write,
+};
 
 /// A storage that restores its state as `change` alters it.
 struct Changed {
@@ -46,7 +47,7 @@ fn start(storage: &MemoryStorage, change: fn(&mut Opened)) -> Result<Replica<Jou
         .timing(timing())
         .storage(Changed { storage, change })
         .cluster(MemoryCluster::new().link(1))
-        .start(Journal::default())
+        .start(Journal::default)
 }
 
 #[test]
@@ -54,7 +55,7 @@ fn a_new_storage_restores_nothing_and_its_initial_members_elect_a_leader() {
     let _bound = Bound::new();
     let first = |opened: &mut Opened| opened.restored = Restored::default();
     let replica = start(&MemoryStorage::new(), first).expect("it starts");
-    assert_eq!(outcome(replica.propose("first")), Ok(1));
+    assert_eq!(outcome(replica.propose("first".into())), Ok(1));
 }
 
 #[test]
@@ -63,7 +64,7 @@ fn a_storage_that_contradicts_itself_is_refused_and_the_part_is_named() {
     let storage = MemoryStorage::new();
     let replica = start(&storage, |_| {}).expect("it starts");
     for count in 1..=5 {
-        assert_eq!(outcome(replica.propose("more")), Ok(count));
+        assert_eq!(outcome(replica.propose("more".into())), Ok(count));
     }
     stop([replica]);
     let cases: [(&str, fn(&mut Opened)); 11] = [
@@ -99,7 +100,7 @@ fn a_storage_that_contradicts_itself_is_refused_and_the_part_is_named() {
         }
     }
     let replica = start(&storage, |_| {}).expect("nothing has changed");
-    assert_eq!(outcome(replica.propose("more")), Ok(6));
+    assert_eq!(outcome(replica.propose("more".into())), Ok(6));
 }
 
 /// A storage that gives out the same snapshots each time, so that their owners can be counted.
@@ -133,9 +134,9 @@ fn a_replica_that_has_stopped_keeps_no_part_of_its_storage() {
         .members([(1, "")])
         .storage(Counted(storage, snapshots.clone()))
         .cluster(MemoryCluster::new().link(1))
-        .start(Journal::default())
+        .start(Journal::default)
         .expect("it starts");
-    assert_eq!(outcome(replica.propose("first")), Ok(1));
+    assert_eq!(outcome(replica.propose("first".into())), Ok(1));
     replica.stop().wait().expect("it stops in order");
     assert_eq!(Arc::strong_count(&snapshots), 1);
 }

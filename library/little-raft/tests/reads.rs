@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use common::{Group, Journal, outcome, until};
-use little_raft::builtin::MemoryLink;
-use little_raft::builtin::MemoryStorage;
-use little_raft::cluster::{Inbox, Message};
+use little_raft::cluster::{Inbox, Message, ReplicaId};
+use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, UnknownCause};
-use little_raft::{Builder, Cluster, ReplicaId, Timing};
+use little_raft::storage::MemoryStorage;
+use little_raft::{Builder, Cluster};
 use little_raft_core::message::Body;
 
 /// Pitfall 39: a replica must not serve a read as soon as it knows the read index. Its state machine must have applied
@@ -35,11 +35,11 @@ fn p39_a_read_waits_until_its_own_replica_has_applied() {
     };
     until("the leader's own entries are applied", has_all);
     // A state machine that is known to be slow delays no other replica.
-    assert_eq!(outcome(group.at(leader).propose("slow")), Ok(1));
+    assert_eq!(outcome(group.at(leader).propose("slow".into())), Ok(1));
     until("it has found itself slow", has_all);
-    assert_eq!(outcome(group.at(leader).propose("slow")), Ok(2));
+    assert_eq!(outcome(group.at(leader).propose("slow".into())), Ok(2));
     for count in 3..=30 {
-        assert_eq!(outcome(group.at(leader).propose("more")), Ok(count));
+        assert_eq!(outcome(group.at(leader).propose("more".into())), Ok(count));
     }
     let count = outcome(group.at(slow).read(|journal| journal.commands.len()));
     assert_eq!(count, Ok(30));
@@ -47,11 +47,12 @@ fn p39_a_read_waits_until_its_own_replica_has_applied() {
 
 #[test]
 fn a_token_reads_what_was_written_on_any_replica() {
-    let soon = |builder: Builder<Journal>| builder.timeout(Duration::from_secs(1));
+    let soon =
+        |builder: Builder<Journal>| builder.options(|it| it.timeout = Duration::from_secs(1));
     let group = Group::with(3, soon);
     let (leader, follower) = (group.leader(), group.follower());
     for number in 1..=50 {
-        outcome(group.at(leader).propose(format!("{number}"))).expect("it is applied");
+        outcome(group.at(leader).propose(format!("{number}").into())).expect("it is applied");
         let token = group.at(leader).status().applied;
         let read = group
             .at(follower)
@@ -95,10 +96,10 @@ fn a_read_by_token_waits_for_no_heartbeat() {
         election: 100 * common::BOUND,
     };
     for replica in group.running() {
-        replica.set_timing(quiet).expect("it can work");
+        outcome(replica.set_timing(quiet)).expect("it can work");
     }
     for number in 1..=10 {
-        outcome(group.at(leader).propose("x")).expect("it is applied");
+        outcome(group.at(leader).propose("x".into())).expect("it is applied");
         let token = group.at(leader).status().applied;
         let read = group
             .at(follower)
@@ -111,7 +112,7 @@ fn a_read_by_token_waits_for_no_heartbeat() {
 fn a_stale_read_says_how_stale_it_may_be() {
     let mut group = Group::new(3);
     let (leader, follower) = (group.leader(), group.follower());
-    outcome(group.at(leader).propose("x")).expect("it is applied");
+    outcome(group.at(leader).propose("x".into())).expect("it is applied");
     let token = group.at(leader).status().applied;
     outcome(group.at(follower).read_at_least(token, |_| ())).expect("it is applied there");
     let stale = || outcome(group.at(follower).read_stale(|it| it.commands.len()));
@@ -141,8 +142,10 @@ fn a_leader_reads_on_the_word_of_the_others() {
         election: Duration::from_secs(2),
     };
     let leases = |builder: Builder<Journal>| {
-        let builder = builder.timing(slow).lease_reads(longest, drift);
-        builder.timeout(Duration::from_secs(20))
+        let builder = builder
+            .timing(slow)
+            .options(|it| (it.lease_duration, it.clock_drift) = (Some(longest), drift));
+        builder.options(|it| it.timeout = Duration::from_secs(20))
     };
     let mut group = Group::with(3, leases);
     let leader = until("a leader", || {
@@ -150,7 +153,7 @@ fn a_leader_reads_on_the_word_of_the_others() {
         let leader = running.find(|it| it.status().state == little_raft::status::State::Leader);
         leader.map(|it| it.id().0)
     });
-    outcome(group.at(leader).propose("x")).expect("it is applied");
+    outcome(group.at(leader).propose("x".into())).expect("it is applied");
     until("all have promised", || {
         let applied = |id| group.at(id).status().applied;
         let all = [1, 2, 3].map(applied);
@@ -171,9 +174,10 @@ fn a_read_behind_a_command_that_hangs_ends_in_time() {
     hangs.store(true, Ordering::SeqCst);
     let mut group = Group::new(1);
     group.kill(1);
-    let soon = |builder: Builder<Journal>| builder.timeout(Duration::from_millis(500));
+    let soon =
+        |builder: Builder<Journal>| builder.options(|it| it.timeout = Duration::from_millis(500));
     group.start_with(1, machine, soon);
-    let stuck = group.at(1).propose("stuck");
+    let stuck = group.at(1).propose("stuck".into());
     until("it hangs", || is_stuck.load(Ordering::SeqCst).then_some(()));
     let read = outcome(group.at(1).read(|it| it.commands.len()));
     assert_eq!(read, Err(ReadError::MachineBusy));
@@ -182,12 +186,12 @@ fn a_read_behind_a_command_that_hangs_ends_in_time() {
         Err(ProposeError::Unknown(UnknownCause::TimeLimit))
     );
     hangs.store(false, Ordering::SeqCst);
-    assert_eq!(outcome(group.at(1).propose("on")), Ok(2));
+    assert_eq!(outcome(group.at(1).propose("on".into())), Ok(2));
 }
 
 /// A link that drops only the entries for one replica.
 struct Starving {
-    link: MemoryLink,
+    link: Box<dyn Cluster>,
     starved: Arc<AtomicU64>,
 }
 
@@ -218,18 +222,21 @@ fn p40_a_read_behind_entries_that_never_come_ends_in_time() {
     group.storages = (0..3).map(|_| MemoryStorage::new()).collect();
     group.replicas = vec![None, None, None];
     for id in 1..=3 {
-        let link = group.hub.link(id);
+        let link = Box::new(group.hub.link(id));
         let cluster = Starving {
             link,
             starved: starved.clone(),
         };
-        let builder = group.builder(id).cluster(cluster).timeout(soon);
-        let replica = builder.start(Journal::default()).expect("it starts");
+        let builder = group
+            .builder(id)
+            .cluster(cluster)
+            .options(|it| it.timeout = soon);
+        let replica = builder.start(Journal::default).expect("it starts");
         group.replicas[id as usize - 1] = Some(replica);
     }
     let (leader, follower) = (group.leader(), group.follower());
     starved.store(follower, Ordering::SeqCst);
-    outcome(group.at(leader).propose("x")).expect("a majority has it");
+    outcome(group.at(leader).propose("x".into())).expect("a majority has it");
     let read = outcome(group.at(follower).read(|it| it.commands.len()));
     assert!(
         matches!(read, Err(ReadError::NotReached { .. })),

@@ -10,16 +10,15 @@ use std::{fs, io};
 
 use common::durable::{Counter, Disk};
 use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
-use little_raft::Codec;
-use little_raft::builtin::WalStorage;
-use little_raft::cluster::Message;
-use little_raft::error::RecoverError;
-use little_raft::members::Role;
-use little_raft::recovery::{Recovery, inspect_group, recover_group};
+use little_raft::Replica;
+use little_raft::cluster::{Codec, MemberChange, Message, ReplicaId, Role};
+use little_raft::internals::WalStorage;
+use little_raft::raw::{Bytes, Position, RawStateMachine};
 use little_raft::status::State;
-use little_raft::storage::{Base, Bootstrap, Opened};
-use little_raft::{Bytes, MemberChange, Position, Replica, ReplicaId, StateMachine, Storage};
+use little_raft::storage::{Base, Bootstrap, Opened, Storage};
 use little_raft_net::{Handler, Hello, Options, Refusal, Tcp};
+use little_raft_tools::RecoverError;
+use little_raft_tools::recover::{Recovery, inspect_group, recover_group};
 
 type Members = [(u64, String)];
 
@@ -27,10 +26,15 @@ fn dir(of: &Dir, id: u64) -> PathBuf {
     of.0.join(id.to_string())
 }
 
-fn bootstrap<M: StateMachine>(id: u64, members: &Members, at: &Dir, machine: M) -> Replica<M> {
+fn bootstrap<M: RawStateMachine>(id: u64, members: &Members, at: &Dir, machine: M) -> Replica<M> {
     let builder = Replica::builder(id).members(members.to_vec());
-    let builder = builder.data_dir(dir(at, id)).snapshot_entries(20);
-    builder.timing(timing()).start(machine).expect("it starts")
+    let builder = builder
+        .data_dir(dir(at, id))
+        .options(|it| (it.snapshot_entries, it.retained_entries) = (20, Some(20)));
+    builder
+        .timing(timing())
+        .start_any(common::prepared(machine))
+        .expect("it starts")
 }
 
 fn journal(id: u64, members: &Members, at: &Dir) -> Replica<Journal> {
@@ -41,14 +45,14 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
     outcome(replica.read(|journal| journal.commands.clone())).expect("it is read")
 }
 
-fn voters<M: StateMachine>(replica: &Replica<M>) -> Vec<u64> {
+fn voters<M: RawStateMachine>(replica: &Replica<M>) -> Vec<u64> {
     let status = replica.status();
     let voters = status.members.iter();
     let voters = voters.filter(|member| member.role == Some(Role::Voter));
     voters.map(|member| member.id.0).collect()
 }
 
-fn leads<M: StateMachine>(replica: &Replica<M>) {
+fn leads<M: RawStateMachine>(replica: &Replica<M>) {
     until("it leads", || {
         (replica.status().state == State::Leader).then_some(())
     });
@@ -105,9 +109,9 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     for number in 0..70 {
         acknowledged.push(format!("command {number}"));
         let command = acknowledged[number].clone();
-        outcome(group[0].propose(command)).expect("it is acknowledged");
+        outcome(group[0].propose(command.into())).expect("it is acknowledged");
     }
-    let old_cluster = group[0].cluster_id();
+    let old_cluster = group[0].status().cluster_id;
     until("the survivor has it all", || {
         (commands(&group[0]).len() == 70).then_some(())
     });
@@ -135,17 +139,17 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     // The survivor starts with its usual settings and leads alone.
     let first = journal(1, old, &at);
     leads(&first);
-    assert_eq!(first.cluster_id(), recovered.cluster);
+    assert_eq!(first.status().cluster_id, recovered.cluster);
     assert_eq!(commands(&first), acknowledged);
     assert_eq!(voters(&first), [1]);
     assert!(first.status().term > survivor.term);
-    outcome(first.propose("alone")).expect("it is acknowledged");
+    outcome(first.propose("alone".into())).expect("it is acknowledged");
     acknowledged.push("alone".into());
 
     // The old members return and are a majority of the old group. Each side continues by itself.
     let term = first.status().term;
     let back = [journal(2, old, &at), journal(3, old, &at)];
-    outcome(back[0].propose("of the old group")).expect("they are a majority of it");
+    outcome(back[0].propose("of the old group".into())).expect("they are a majority of it");
     let said = told_to_old_member(old_cluster, &old[0].1);
     let expected = format!(
         "it refused us, saying: \"it belongs to cluster {old_cluster:016x}, this replica to {:016x}",
@@ -155,7 +159,7 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     assert_eq!(commands(&first), acknowledged);
     assert_eq!(commands(&back[1]).len(), 71, "nothing of the new group");
     assert_eq!((first.status().term, voters(&first)), (term, vec![1]));
-    assert_eq!(first.stopped(), None);
+    assert_eq!(first.status().stopped, None);
     stop(back);
 
     // A new member joins as in any group, and so does an old one whose directory was wiped.
@@ -168,12 +172,12 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
         }
         let builder = Replica::<Journal>::builder(id).join_once_added(known.clone());
         let builder = builder.data_dir(dir(&at, id)).timing(timing());
-        joined.push(builder.start(Journal::default()).expect("it starts"));
+        joined.push(builder.start(Journal::default).expect("it starts"));
         let address = everybody[id as usize - 1].1.clone();
         let change = MemberChange::new().add(id, address);
         outcome(first.change_members(change)).expect("it joins");
     }
-    outcome(joined[0].propose("together")).expect("it is acknowledged");
+    outcome(joined[0].propose("together".into())).expect("it is acknowledged");
     acknowledged.push("together".into());
     for replica in &joined {
         assert_eq!(commands(replica), acknowledged);
@@ -185,7 +189,7 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     let first = journal(1, old, &at);
     let builder = Replica::<Journal>::builder(4).join_once_added(known);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
-    let fourth = builder.start(Journal::default()).expect("it starts");
+    let fourth = builder.start(Journal::default).expect("it starts");
     assert_eq!(commands(&fourth), acknowledged);
     assert_eq!(voters(&first), [1, 2, 4]);
 }
@@ -197,7 +201,7 @@ fn what_was_not_committed_yet_counts() {
     let at = Dir::new("recover-uncommitted");
     let everybody = members(3);
     let mut group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
-    outcome(group[0].propose("sure")).expect("it is acknowledged");
+    outcome(group[0].propose("sure".into())).expect("it is acknowledged");
     let leader = until("a leader", || {
         let is_leader = |it: &Replica<Journal>| it.status().state == State::Leader;
         group.iter().position(is_leader)
@@ -205,7 +209,7 @@ fn what_was_not_committed_yet_counts() {
     let leader = group.swap_remove(leader);
     stop(group);
     let before = leader.status().last;
-    let pending = leader.propose("perhaps");
+    let pending = leader.propose("perhaps".into());
     until("it is on disk", || {
         (leader.status().durable > before).then_some(())
     });
@@ -253,13 +257,13 @@ fn a_received_snapshot_that_the_log_does_not_reach_is_where_it_goes_on() {
     let at = Dir::new("recover-ahead");
     let everybody = members(3);
     let mut group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
-    outcome(group[0].propose("early")).expect("it is acknowledged");
+    outcome(group[0].propose("early".into())).expect("it is acknowledged");
     until("the third has it", || {
         (commands(&group[2]).len() == 1).then_some(())
     });
     stop(group.pop());
     for number in 0..70 {
-        outcome(group[0].propose(format!("late {number}"))).expect("it is acknowledged");
+        outcome(group[0].propose(format!("late {number}").into())).expect("it is acknowledged");
     }
     stop(group);
     let log = inspect_group(dir(&at, 3)).expect("it is looked at").last;
@@ -287,7 +291,7 @@ fn a_received_snapshot_that_the_log_does_not_reach_is_where_it_goes_on() {
     let there = commands(&third);
     assert_eq!(there[..2], ["early", "late 0"]);
     assert!(there.len() as u64 <= newer.index);
-    outcome(third.propose("on")).expect("it is acknowledged");
+    outcome(third.propose("on".into())).expect("it is acknowledged");
     stop([third]);
     let third = journal(3, &everybody, &at);
     assert_eq!(commands(&third), [&there[..], &["on".to_owned()]].concat());
@@ -305,7 +309,7 @@ fn a_durable_machine_goes_on_where_it_was_and_hears_of_its_new_group() {
     };
     let group: Vec<_> = (1..=3).map(start).collect();
     for total in 1..=70 {
-        assert_eq!(outcome(group[2].propose("+1")), Ok(total));
+        assert_eq!(outcome(group[2].propose("+1".into())), Ok(total));
     }
     stop(group);
     let (count, position, _) = disks[2].at();
@@ -326,7 +330,7 @@ fn a_durable_machine_goes_on_where_it_was_and_hears_of_its_new_group() {
     }
     let third = start(3);
     leads(&third);
-    assert_eq!(outcome(third.propose("+1")), Ok(72), "nothing twice");
+    assert_eq!(outcome(third.propose("+1".into())), Ok(72), "nothing twice");
     stop([third]);
     let (count, _, library) = disks[2].at();
     assert_eq!(count, 72);
@@ -360,7 +364,7 @@ fn what_cant_be_recovered_is_named_with_the_reason() {
     assert!(!dir(&at, 9).exists(), "looking makes nothing");
 
     let alone = journal(1, &everybody[..1], &at);
-    outcome(alone.propose("x")).expect("it is acknowledged");
+    outcome(alone.propose("x".into())).expect("it is acknowledged");
     let running = refusal(&dir(&at, 1));
     assert!(running.contains("1 is in use by another"), "{running}");
     stop([alone]);
@@ -368,8 +372,10 @@ fn what_cant_be_recovered_is_named_with_the_reason() {
     assert!(said.contains("is the only voter of its group"), "{said}");
 
     let builder = Replica::<Journal>::builder(2).join_once_added(everybody[..2].to_vec());
-    let builder = builder.data_dir(dir(&at, 2)).cluster_id(77);
-    stop([builder.start(Journal::default()).expect("it starts")]);
+    let builder = builder
+        .data_dir(dir(&at, 2))
+        .bootstrap(|it| it.cluster_id = Some(77));
+    stop([builder.start(Journal::default).expect("it starts")]);
     let said = refusal(&dir(&at, 2));
     assert!(said.contains("is no member of its group"), "{said}");
 
@@ -385,7 +391,7 @@ fn what_cant_be_recovered_is_named_with_the_reason() {
 fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     let (_bound, at, everybody) = (Bound::new(), Dir::new("recover-state-ahead"), members(3));
     let group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
-    assert_eq!(outcome(group[2].propose("first")), Ok(1));
+    assert_eq!(outcome(group[2].propose("first".into())), Ok(1));
     outcome(group[2].take_snapshot()).expect("takes a snapshot");
     stop(group);
     let last = inspect_group(dir(&at, 3)).expect("inspects").last;

@@ -17,21 +17,21 @@ fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
 }
 
 fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    let started = builder(id, members, dir).start(Journal::default());
+    let started = builder(id, members, dir).start(Journal::default);
     started.expect("it starts")
 }
 
 /// Starts a replica whose status and errors say that another refuses it, for a reason with this text.
 fn start_refused(id: u64, members: &[(u64, String)], dir: &Path, text: &str) -> Replica<Journal> {
-    let builder = builder(id, members, dir).timeout(Duration::from_millis(300));
-    let replica = builder.start(Journal::default()).expect("it starts");
+    let builder = builder(id, members, dir).options(|it| it.timeout = Duration::from_millis(300));
+    let replica = builder.start(Journal::default).expect("it starts");
     let refused = until("it is refused", || replica.status().refused);
     assert_ne!(refused.by, replica.id(), "{refused}");
     assert!(refused.reason.contains(text), "{refused}");
-    let proposed = outcome(replica.propose("x")).expect_err("nobody leads");
+    let proposed = outcome(replica.propose("x".into())).expect_err("nobody leads");
     assert!(matches!(proposed, ProposeError::Refused(_)), "{proposed}");
     assert!(proposed.to_string().contains(text), "{proposed}");
-    let read = outcome(replica.read_barrier()).expect_err("nobody leads");
+    let read = outcome(replica.read(|_| ())).expect_err("nobody leads");
     assert!(matches!(read, ReadError::Refused(_)), "{read}");
     replica
 }
@@ -44,7 +44,7 @@ fn who_is_refused_says_by_whom_and_why() {
     let three = &everybody[..3];
     let [first, second, third] = [1, 2, 3].map(|id| start(id, three, &dir.0));
     until("the data directories are bound", || {
-        let members = first.members();
+        let members = first.status().members;
         members
             .iter()
             .all(|it| it.directory_id.is_some())
@@ -63,7 +63,7 @@ fn who_is_refused_says_by_whom_and_why() {
     stop([third]);
     fs::remove_dir_all(dir.0.join("3")).expect("it is there");
     let _third = start_refused(3, three, &dir.0, "another data directory");
-    assert_eq!(outcome(second.propose("the others go on")), Ok(1));
+    assert_eq!(outcome(second.propose("the others go on".into())), Ok(1));
 }
 
 #[test]
@@ -79,8 +79,8 @@ fn members_may_spell_their_addresses_otherwise() {
     let first = start(1, &members, &dir.0);
     let second = start(2, &otherwise, &dir.0);
     let _third = start(3, &members, &dir.0);
-    assert_eq!(outcome(second.propose("together")), Ok(1));
+    assert_eq!(outcome(second.propose("together".into())), Ok(1));
     stop([first]);
     let first = start(1, &otherwise, &dir.0);
-    assert_eq!(outcome(first.propose("again")), Ok(2));
+    assert_eq!(outcome(first.propose("again".into())), Ok(2));
 }

@@ -7,9 +7,14 @@ use std::path::PathBuf;
 
 use common::durable::{Counter, Disk};
 use common::{Bound, Dir, members, outcome, stop, timing};
-use little_raft::error::{ProposeError, RecoverError};
-use little_raft::recovery::{Restoration, inspect_group, restore_group};
-use little_raft::{MemberChange, Position, ProposeOptions, Replica, StateMachine};
+use little_raft::Replica;
+use little_raft::cluster::MemberChange;
+use little_raft::error::ProposeError;
+use little_raft::raw::{DurableStateMachine, Position};
+use little_raft::request::ProposeOptions;
+use little_raft_tools::RecoverError;
+use little_raft_tools::recover::inspect_group;
+use little_raft_tools::restore::{Restoration, restore_group};
 
 const TOKEN: &str = "ours";
 const STATE: u64 = 1_000;
@@ -37,9 +42,14 @@ fn restore(id: u64, members: &[(u64, String)], state: &str, at: &Dir) -> (Disk, 
 
 fn start(id: u64, members: &[(u64, String)], at: &Dir, disk: &Disk) -> Replica<Counter> {
     let builder = Replica::builder(id).members(members.to_vec());
-    let builder = builder.cluster_token(TOKEN).data_dir(dir(at, id));
+    let builder = builder
+        .bootstrap(|it| it.token = TOKEN.into())
+        .data_dir(dir(at, id));
     let machine = Counter::open(disk);
-    builder.timing(timing()).start(machine).expect("it starts")
+    builder
+        .timing(timing())
+        .start_any(common::prepared(machine))
+        .expect("it starts")
 }
 
 fn count(replica: &Replica<Counter>) -> u64 {
@@ -66,19 +76,21 @@ fn p59_a_restored_group_begins_with_the_state_and_so_does_who_joins() {
     let start = |id: u64| start(id, three, &at, &restored[id as usize - 1].0);
     let mut group = vec![start(1), start(2)];
     assert_eq!(
-        outcome(group[0].propose("+1")),
+        outcome(group[0].propose("+1".into())),
         Ok(STATE + 2),
         "the first command, and this"
     );
     group.push(start(3));
     assert!(group.iter().all(|it| count(it) == STATE + 2));
-    assert_eq!(group[2].cluster_id(), restored[0].1);
+    assert_eq!(group[2].status().cluster_id, restored[0].1);
 
     // The log starts after the restored state, so a new member must receive a snapshot.
     let builder = Replica::<Counter>::builder(4).join_once_added(everybody.clone());
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
     let disk = Disk::default();
-    let fourth = builder.start(Counter::open(&disk)).expect("it starts");
+    let fourth = builder
+        .start_any(common::prepared(Counter::open(&disk)))
+        .expect("it starts");
     let change = MemberChange::new().add(4, everybody[3].1.clone());
     outcome(group[0].change_members(change)).expect("it joins");
     assert_eq!(count(&fourth), STATE + 2);
@@ -87,7 +99,7 @@ fn p59_a_restored_group_begins_with_the_state_and_so_does_who_joins() {
     group.push(fourth);
     stop(group);
     let group = [1, 2, 3].map(start);
-    assert_eq!(outcome(group[1].propose("+1")), Ok(STATE + 3));
+    assert_eq!(outcome(group[1].propose("+1".into())), Ok(STATE + 3));
 }
 
 #[test]
@@ -96,19 +108,23 @@ fn p59_members_that_were_not_restored_from_the_same_are_refused() {
     let at = Dir::new("restore-others");
     let everybody = members(3);
     let builder = Replica::builder(1).members(everybody.clone());
-    let builder = builder.cluster_token(TOKEN).data_dir(dir(&at, 1));
+    let builder = builder
+        .bootstrap(|it| it.token = TOKEN.into())
+        .data_dir(dir(&at, 1));
     let old = builder.timing(timing());
-    let old = old.start(Counter::open(&Disk::default())).expect("starts");
+    let old = old
+        .start_any(common::prepared(Counter::open(&Disk::default())))
+        .expect("starts");
     let (second, cluster) = restore(2, &everybody, "backup", &at);
     let (third, other) = restore(3, &everybody, "another backup", &at);
-    let named = [old.cluster_id(), cluster, other];
+    let named = [old.status().cluster_id, cluster, other];
     assert!(named[0] != cluster && cluster != other && other != named[0]);
     let second = start(2, &everybody, &at, &second);
     let third = start(3, &everybody, &at, &third);
     let group = [&old, &second, &third];
     // The replicas agree on the membership, but no leader is elected.
     let patience = ProposeOptions::new().within(10 * timing().election);
-    let waiting = group.map(|it| it.propose_with("+1", patience));
+    let waiting = group.map(|it| it.propose_with("+1".into(), patience));
     for ended in waiting.map(outcome) {
         assert!(matches!(ended, Err(ProposeError::Refused(_))), "{ended:?}");
     }

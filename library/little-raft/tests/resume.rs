@@ -6,7 +6,7 @@ mod common;
 use common::durable::{Counter, Disk};
 use common::straggler::{Group, STATE_BYTES, STRAGGLER, assert_caught_up, filled, leader};
 use common::{Journal, outcome, stop, until};
-use little_raft::ReplicaId;
+use little_raft::cluster::ReplicaId;
 use little_raft::status::State;
 
 #[test]
@@ -55,7 +55,7 @@ fn a_view_that_is_written_as_it_is_sent_goes_on_too() {
     let mut total = 0;
     for _ in 0..2_500 {
         total += 1;
-        assert_eq!(outcome(pair[0].propose("+1")), Ok(total));
+        assert_eq!(outcome(pair[0].propose("+1".into())), Ok(total));
     }
     let straggler = start(STRAGGLER);
     group.cut_in_the_middle();

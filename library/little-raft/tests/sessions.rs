@@ -10,10 +10,13 @@ use std::time::{Duration, Instant};
 
 use common::durable::{Counter, Disk};
 use common::{BOUND, Bound, Group, Journal, outcome, response, stop, until};
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::MemoryStorage;
+use little_raft::cluster::MemoryCluster;
+use little_raft::config::Timing;
 use little_raft::error::{ProposeError, UnknownCause};
-use little_raft::{Entry, Once, ProposeOptions, Replica, Session, StateMachine, Storage, Timing};
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::request::{Once, ProposeOptions, Session};
+use little_raft::storage::{MemoryStorage, Storage};
+use little_raft::{Context, Replica};
 
 fn under(once: Once) -> ProposeOptions {
     ProposeOptions::new().once(once)
@@ -34,34 +37,43 @@ fn p56_a_retry_anywhere_is_answered_as_the_first_attempt_was() {
     let mut session = session(group.at(follower));
     let (first, second) = (session.once(), session.once());
     for id in [follower, leader, follower] {
-        let answered = response(group.at(id).propose_with("first", under(first)));
+        let answered = response(group.at(id).propose_with("first".into(), under(first)));
         assert_eq!(answered, Ok(1));
     }
     assert_eq!(
-        response(group.at(leader).propose_with("second", under(second))),
+        response(
+            group
+                .at(leader)
+                .propose_with("second".into(), under(second))
+        ),
         Ok(2)
     );
     group.kill(leader);
-    let answered = response(group.at(follower).propose_with("first", under(first)));
+    let answered = response(
+        group
+            .at(follower)
+            .propose_with("first".into(), under(first)),
+    );
     assert_eq!(answered, Ok(1), "by the next leader too");
     assert_eq!(commands(group.at(follower)), ["first", "second"]);
 }
 
 #[test]
 fn p56_sessions_are_in_the_snapshot_that_a_straggler_gets() {
-    let quick = |builder: little_raft::Builder<Journal>| builder.snapshot_entries(20);
+    let quick =
+        |builder: little_raft::Builder<Journal>| builder.options(|it| it.snapshot_entries = 20);
     let mut group = Group::with(3, quick);
     let (leader, follower) = (group.leader(), group.follower());
     group.kill(follower);
     let mut session = session(group.at(leader));
     let once = session.once();
-    let first = response(group.at(leader).propose_with("once", under(once)));
+    let first = response(group.at(leader).propose_with("once".into(), under(once)));
     assert_eq!(first, Ok(1));
     let log = group.storages[leader as usize - 1].reader();
     // The leader keeps the log for the killed replica for one election timeout.
     until("the log is compacted", || {
         for _ in 0..100 {
-            outcome(group.at(leader).propose("more")).expect("it is applied");
+            outcome(group.at(leader).propose("more".into())).expect("it is applied");
         }
         log.entries(1, 1, 1).is_err().then_some(())
     });
@@ -69,7 +81,7 @@ fn p56_sessions_are_in_the_snapshot_that_a_straggler_gets() {
     let restored = outcome(group.at(follower).read(|journal| journal.restored));
     assert_eq!(restored, Ok(1), "it came by a snapshot");
     // The restored replica answers from the session in the snapshot.
-    let answered = response(group.at(follower).propose_with("once", under(once)));
+    let answered = response(group.at(follower).propose_with("once".into(), under(once)));
     assert_eq!(answered, Ok(1));
     let all = commands(group.at(follower));
     assert_eq!(all.iter().filter(|command| *command == "once").count(), 1);
@@ -77,20 +89,21 @@ fn p56_sessions_are_in_the_snapshot_that_a_straggler_gets() {
 
 #[test]
 fn p56_a_restart_from_snapshot_and_log_forgets_no_session() {
-    let quick = |builder: little_raft::Builder<Journal>| builder.snapshot_entries(10);
+    let quick =
+        |builder: little_raft::Builder<Journal>| builder.options(|it| it.snapshot_entries = 10);
     let mut group = Group::with(1, quick);
     group.leader();
     let mut session = session(group.at(1));
     let (early, late) = (session.once(), session.once());
     assert_eq!(
-        response(group.at(1).propose_with("early", under(early))),
+        response(group.at(1).propose_with("early".into(), under(early))),
         Ok(1)
     );
     for count in 2..=40 {
-        assert_eq!(outcome(group.at(1).propose("more")), Ok(count));
+        assert_eq!(outcome(group.at(1).propose("more".into())), Ok(count));
     }
     assert_eq!(
-        response(group.at(1).propose_with("late", under(late))),
+        response(group.at(1).propose_with("late".into(), under(late))),
         Ok(41)
     );
     group.kill(1);
@@ -98,7 +111,7 @@ fn p56_a_restart_from_snapshot_and_log_forgets_no_session() {
     let restored = outcome(group.at(1).read(|journal| journal.restored));
     assert_eq!(restored, Ok(1), "it began with a snapshot");
     for (command, once, count) in [("early", early, 1), ("late", late, 41)] {
-        let answered = response(group.at(1).propose_with(command, under(once)));
+        let answered = response(group.at(1).propose_with(command.into(), under(once)));
         assert_eq!(answered, Ok(count));
     }
     assert_eq!(commands(group.at(1)).len(), 41);
@@ -151,7 +164,7 @@ fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<Stri
         let begun = Instant::now();
         // The short timeout ends an attempt whose leader is partitioned.
         let options = under(once).within(Duration::from_millis(50));
-        while let Err(error) = outcome(replica.propose_with(command.clone(), options)) {
+        while let Err(error) = outcome(replica.propose_with(command.clone().into(), options)) {
             let may_go_on = error.is_unknown() || error == ProposeError::NoLeader;
             assert!(may_go_on, "{command}: {error}");
             assert!(begun.elapsed() < BOUND, "{command} has no end");
@@ -171,7 +184,7 @@ fn attempts_that_cant_be_answered_are_refused_and_change_nothing() {
     session.settle(first);
     let third = session.once();
     assert_eq!(
-        response(group.at(leader).propose_with("third", under(third))),
+        response(group.at(leader).propose_with("third".into(), under(third))),
         Ok(1)
     );
     let strange = Once {
@@ -192,60 +205,13 @@ fn attempts_that_cant_be_answered_are_refused_and_change_nothing() {
     ];
     for id in [leader, follower] {
         for (command, once, error) in cases.clone() {
-            let refused = response(group.at(id).propose_with(command, under(once)));
+            let refused = response(group.at(id).propose_with(command.into(), under(once)));
             let text = error.to_string();
             assert_eq!(refused, Err(error));
             assert!(text.contains("not applied"), "{text}");
         }
     }
     assert_eq!(commands(group.at(follower)), ["third"]);
-}
-
-#[test]
-fn commands_proposed_together_have_nothing_between_them() {
-    let group = Group::new(3);
-    group.leader();
-    let options = ProposeOptions::default();
-    thread::scope(|scope| {
-        for id in 1..=3 {
-            let replica = group.at(id);
-            scope.spawn(move || {
-                for i in 0..50 {
-                    let commands = ["a", "b", "c"].map(|part| format!("{id}: {i}{part}"));
-                    let responses = response(replica.propose_together(commands, options));
-                    let responses = responses.expect("they are applied");
-                    let first = responses[0];
-                    assert_eq!(responses, [first, first + 1, first + 2]);
-                }
-            });
-        }
-    });
-    let all = commands(group.at(1));
-    assert_eq!(all.len(), 450);
-    for three in all.chunks(3) {
-        let whose = |command: &String| command[..command.len() - 1].to_owned();
-        assert!(
-            three
-                .iter()
-                .all(|command| whose(command) == whose(&three[0]))
-        );
-    }
-    let nothing = response(group.at(1).propose_together::<&str>([], options));
-    assert_eq!(nothing, Ok(Vec::new()));
-}
-
-#[test]
-fn commands_proposed_together_are_applied_once_too() {
-    let group = Group::new(3);
-    let (leader, follower) = (group.leader(), group.follower());
-    let mut session = session(group.at(leader));
-    let once = session.once();
-    for id in [leader, follower] {
-        let pair = group.at(id).propose_together(["a", "b"], under(once));
-        assert_eq!(response(pair), Ok(vec![1, 2]));
-    }
-    let refused = response(group.at(leader).propose_with("a", under(once)));
-    assert_eq!(refused, Err(ProposeError::NumberTaken { number: 1 }));
 }
 
 #[test]
@@ -260,7 +226,7 @@ fn waits_end_within_their_time() {
     group.hub.isolate(leader);
     let within = |millis| ProposeOptions::new().within(Duration::from_millis(millis));
     let begun = Instant::now();
-    let appended = group.at(leader).propose_with("appended", within(40));
+    let appended = group.at(leader).propose_with("appended".into(), within(40));
     assert_eq!(
         response(appended),
         Err(ProposeError::Unknown(UnknownCause::TimeLimit))
@@ -270,8 +236,10 @@ fn waits_end_within_their_time() {
     until("it steps down", || {
         group.at(leader).status().leader.is_none().then_some(())
     });
-    let parked = group.at(leader).propose_with("parked", within(60));
-    let patient = group.at(leader).propose_with("patient", within(20_000));
+    let parked = group.at(leader).propose_with("parked".into(), within(60));
+    let patient = group
+        .at(leader)
+        .propose_with("patient".into(), within(20_000));
     assert_eq!(response(parked), Err(ProposeError::NoLeader));
     assert!(!patient.is_ready());
     group.hub.heal();
@@ -289,27 +257,40 @@ fn p56_a_durable_machine_keeps_the_sessions_with_itself() {
             .members([(1, "")])
             .storage(storage.clone())
             .cluster(hub.link(1))
-            .start(Counter::open(&disk))
+            .start_any(common::prepared(Counter::open(&disk)))
             .expect("it starts")
     };
     let replica = start();
     let mut session = outcome(replica.register_session()).expect("it is registered");
     let once = session.once();
-    assert_eq!(response(replica.propose_with("+1", under(once))), Ok(1));
+    assert_eq!(
+        response(replica.propose_with("+1".into(), under(once))),
+        Ok(1)
+    );
     stop([replica]);
     let replica = start();
-    assert_eq!(response(replica.propose_with("+1", under(once))), Ok(1));
-    assert_eq!(outcome(replica.propose("+1")), Ok(2));
+    assert_eq!(
+        response(replica.propose_with("+1".into(), under(once))),
+        Ok(1)
+    );
+    assert_eq!(outcome(replica.propose("+1".into())), Ok(2));
 }
 
 /// A state machine that does not store its responses.
 #[derive(Default)]
 struct Mute;
 
-impl StateMachine for Mute {
+impl RawStateMachine for Mute {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = ();
     type Snapshot = Vec<u8>;
-    fn apply(&mut self, _: Entry<'_>) {}
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<()> {
+        Ok(())
+    }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok(Vec::new())
     }
@@ -325,7 +306,7 @@ fn a_machine_that_keeps_no_responses_has_no_sessions() {
         .members([(1, "")])
         .storage(MemoryStorage::new())
         .cluster(MemoryCluster::new().link(1))
-        .start(Mute)
+        .start(|| Mute)
         .expect("it starts");
     let refused = outcome(replica.register_session());
     assert_eq!(refused, Err(ProposeError::NoSessions));
@@ -334,7 +315,7 @@ fn a_machine_that_keeps_no_responses_has_no_sessions() {
         number: 1,
         settled: 1,
     };
-    let refused = response(replica.propose_with("x", under(once)));
+    let refused = response(replica.propose_with("x".into(), under(once)));
     assert_eq!(refused, Err(ProposeError::NoSessions));
-    outcome(replica.propose("x")).expect("it goes on");
+    outcome(replica.propose("x".into())).expect("it goes on");
 }

@@ -9,15 +9,16 @@ use std::time::Duration;
 
 use common::durable::{Counter, Disk};
 use common::{BOUND, Bound, Dir, Journal, outcome, response, stop, timing, until};
-use little_raft::builtin::MemoryCluster;
-use little_raft::error::{ProposeError, StopReason, UnknownCause};
-use little_raft::event::Event;
-use little_raft::export::ExportError;
-use little_raft::skip::{EntryId, SkipError, skip_entry};
-use little_raft::state_machine::LibraryState;
-use little_raft::{
-    Builder, Entry, MemberChange, Position, ProposeOptions, Replica, StateMachine, Timing,
+use little_raft::cluster::{MemberChange, MemoryCluster};
+use little_raft::config::Timing;
+use little_raft::error::{EntryId, ProposeError, ReadError, StopReason, UnknownCause};
+use little_raft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
 };
+use little_raft::request::ProposeOptions;
+use little_raft::status::Event;
+use little_raft::{Builder, Context, Replica};
+use little_raft_tools::skip::{SkipError, skip_entry};
 
 /// Replicas with data directories.
 struct Group {
@@ -41,31 +42,30 @@ impl Group {
         self.dir.0.join(id.to_string())
     }
 
-    fn builder<M: StateMachine>(&self, id: u64) -> Builder<M> {
+    fn builder<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
         Replica::builder(id)
             .members((1..=self.count).map(|id| (id, format!("place {id}"))))
             .timing(timing())
-            .timeout(BOUND)
+            .options(|it| it.timeout = BOUND)
             .data_dir(self.dir(id))
             .cluster(self.hub.link(id))
     }
 
     fn start(&self, id: u64) -> Replica<Journal> {
-        self.builder(id)
-            .start(Journal::default())
-            .expect("it starts")
+        self.builder(id).start(Journal::default).expect("it starts")
     }
 
     /// Starts a replica whose state machine can apply the command `panic`.
     fn start_mended(&self, id: u64) -> Replica<Journal> {
-        self.builder(id).start(mended()).expect("it starts")
+        self.builder(id).start(mended).expect("it starts")
     }
 
     /// Starts three replicas that have applied the command `before`.
     fn three(&self) -> [Replica<Journal>; 3] {
         let three = [1, 2, 3].map(|id| self.start(id));
         assert!(
-            outcome(three[0].propose_with("before", ProposeOptions::new().within(BOUND))).is_ok()
+            outcome(three[0].propose_with("before".into(), ProposeOptions::new().within(BOUND)))
+                .is_ok()
         );
         for replica in &three {
             assert_eq!(commands(replica), ["before"]);
@@ -75,7 +75,7 @@ impl Group {
 
     /// Proposes the command `panic`, and waits until these replicas have all stopped at it.
     fn poison(&self, replicas: Vec<Replica<Journal>>) -> EntryId {
-        drop(replicas[0].propose_with("panic", ProposeOptions::new().within(BOUND)));
+        drop(replicas[0].propose_with("panic".into(), ProposeOptions::new().within(BOUND)));
         self.all_fail(replicas)
     }
 
@@ -85,7 +85,7 @@ impl Group {
         let mut entries = vec![None; replicas.len()];
         until("all have failed", || {
             for (replica, entry) in replicas.iter_mut().zip(&mut entries) {
-                if replica.stopped().is_some() {
+                if replica.status().stopped.is_some() {
                     *entry = Some(failure(replica));
                     *replica = self.start(replica.id().0);
                 }
@@ -111,8 +111,8 @@ fn mended() -> Journal {
 }
 
 /// Waits until the replica has stopped at a command, and has freed its directory.
-fn failure<M: StateMachine>(replica: &Replica<M>) -> EntryId {
-    until("it stops", || replica.stopped());
+fn failure<M: RawStateMachine>(replica: &Replica<M>) -> EntryId {
+    until("it stops", || replica.status().stopped);
     match outcome(replica.stop()) {
         Err(StopReason::Command { entry, .. }) => entry,
         other => panic!("it has ended with {other:?}"),
@@ -135,12 +135,12 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
         group.skip(id, entry);
         group.start(id)
     });
-    assert!(outcome(one.propose_with("after", ProposeOptions::new().within(BOUND))).is_ok());
+    assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(BOUND))).is_ok());
     for replica in [&one, &two] {
         assert_eq!(commands(replica), ["before", "after"]);
         // Whoever replayed the entry would fail, too.
         let exported = outcome(replica.export_entries(entry.position.index, 0));
-        assert!(matches!(exported, Err(ExportError::Compacted(_))));
+        assert!(matches!(exported, Err(ReadError::Compacted { .. })));
         outcome(replica.take_snapshot()).expect("it is taken");
     }
 
@@ -148,7 +148,9 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
     assert_eq!(commands(&three), ["before", "after"]);
     let members = (1..=4).map(|id: u64| (id, format!("place {id}")));
     let four = group.builder(4).join_once_added(members);
-    let four = four.cluster_id(one.cluster_id()).start(Journal::default());
+    let four = four
+        .bootstrap(|it| it.cluster_id = Some(one.status().cluster_id))
+        .start(Journal::default);
     let four = four.expect("it starts");
     outcome(one.change_members(MemberChange::new().add(4, "place 4"))).expect("it is added");
     assert_eq!(commands(&four), ["before", "after"]);
@@ -175,7 +177,7 @@ fn a_replica_that_has_stopped_at_the_entry_follows_the_majority() {
         ..timing()
     });
     assert_eq!(
-        commands(&three.start(mended()).expect("it starts")),
+        commands(&three.start(mended).expect("it starts")),
         ["before"]
     );
 }
@@ -184,7 +186,7 @@ fn a_replica_that_has_stopped_at_the_entry_follows_the_majority() {
 fn one_replica_skips_nothing_that_the_majority_has_applied() {
     let group = Group::new("minority", 3);
     let (one, two, three) = (group.start_mended(1), group.start_mended(2), group.start(3));
-    assert!(outcome(one.propose_with("panic", ProposeOptions::new().within(BOUND))).is_ok());
+    assert!(outcome(one.propose_with("panic".into(), ProposeOptions::new().within(BOUND))).is_ok());
     let entry = failure(&three);
     let refused = skip_entry(group.dir(1), entry);
     assert!(
@@ -198,10 +200,10 @@ fn one_replica_skips_nothing_that_the_majority_has_applied() {
             drop(tell.send(text.clone()));
         }
     });
-    let three = three.start(Journal::default()).expect("it starts");
+    let three = three.start(Journal::default).expect("it starts");
     let said = told.recv_timeout(BOUND).expect("it says what it waits for");
     assert!(said.contains("until a majority has agreed"), "{said}");
-    assert!(outcome(one.propose_with("after", ProposeOptions::new().within(BOUND))).is_ok());
+    assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(BOUND))).is_ok());
     assert_eq!(commands(&two), ["panic", "after"]);
     assert!(three.status().applied < entry.position.index);
 }
@@ -210,7 +212,7 @@ fn one_replica_skips_nothing_that_the_majority_has_applied() {
 fn a_replica_that_has_applied_a_skipped_entry_stops() {
     let group = Group::new("applied", 3);
     let (one, two, three) = (group.start(1), group.start(2), group.start_mended(3));
-    drop(three.propose_with("panic", ProposeOptions::new().within(BOUND)));
+    drop(three.propose_with("panic".into(), ProposeOptions::new().within(BOUND)));
     let entry = group.all_fail(vec![one, two]);
     let [one, two] = [1, 2].map(|id| group.start(id));
     until("it is applied", || {
@@ -221,7 +223,7 @@ fn a_replica_that_has_applied_a_skipped_entry_stops() {
         group.skip(id, entry);
         group.start(id)
     });
-    let reason = until("it stops", || three.stopped());
+    let reason = until("it stops", || three.status().stopped);
     assert_eq!(reason, StopReason::NotSkipped { entry });
     assert!(commands(&one).is_empty());
 }
@@ -231,7 +233,7 @@ fn a_skip_needs_the_very_entry_and_is_refused_once_that_is_applied() {
     let group = Group::new("named", 1);
     let replica = group.start(1);
     assert_eq!(
-        outcome(replica.propose("panic")),
+        outcome(replica.propose("panic".into())),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     let entry = failure(&replica);
@@ -258,7 +260,7 @@ fn a_retry_in_a_session_is_told_of_the_skip_and_stops_nobody() {
     let mut session = outcome(replica.register_session()).expect("it is registered");
     let (bad, good) = (session.once(), session.once());
     let propose = |replica: &Replica<Journal>, command: &'static str, once| {
-        response(replica.propose_with(command, ProposeOptions::new().once(once)))
+        response(replica.propose_with(command.into(), ProposeOptions::new().once(once)))
     };
     assert_eq!(
         propose(&replica, "panic", bad),
@@ -278,14 +280,18 @@ fn a_retry_in_a_session_is_told_of_the_skip_and_stops_nobody() {
 /// A durable counter that panics at the command `panic`, after it has counted it.
 struct Fragile(Counter);
 
-impl StateMachine for Fragile {
+impl RawStateMachine for Fragile {
+    type Kind = Durable;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: Entry<'_>) -> u64 {
-        let count = self.0.apply(entry);
-        assert_ne!(entry.command, "panic");
-        count
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
+        let count = self.0.apply(command.clone(), context)?;
+        assert_ne!(command, "panic");
+        Ok(count)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         self.0.snapshot()
@@ -293,38 +299,43 @@ impl StateMachine for Fragile {
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         self.0.restore(snapshot)
     }
+}
+
+impl DurableStateMachine for Fragile {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         self.0.commit(upto, library)
     }
-    fn durable(&self) -> Option<(Position, LibraryState)> {
+
+    fn durable(&self) -> (Position, LibraryState) {
         self.0.durable()
     }
 }
 
 #[test]
-fn nothing_stays_of_commands_that_were_proposed_together_with_a_skipped_one() {
+fn skipped_command_leaves_no_partial_effect() {
     let (group, disk) = (Group::new("together", 1), Disk::default());
     let start = |builder: Builder<Fragile>, disk| {
         builder
-            .start(Fragile(Counter::open(disk)))
+            .start_any(common::prepared(Fragile(Counter::open(disk))))
             .expect("it starts")
     };
     let mut replica = start(group.builder(1), &disk);
     for count in [1, 2] {
-        assert_eq!(outcome(replica.propose("+")), Ok(count));
-        assert!(
-            outcome(replica.propose_together(["+", "panic", "+"], ProposeOptions::new())).is_err()
-        );
+        assert_eq!(outcome(replica.propose("+".into())), Ok(count));
+        assert!(outcome(replica.propose("panic".into())).is_err());
         group.skip(1, failure(&replica));
         replica = start(group.builder(1), &disk);
     }
-    assert_eq!(outcome(replica.propose("+")), Ok(3));
+    assert_eq!(outcome(replica.propose("+".into())), Ok(3));
 
     let empty = Disk::default();
     let joins = group
         .builder(2)
         .join_once_added([(1, "place 1"), (2, "place 2")]);
-    let two = start(joins.cluster_id(replica.cluster_id()), &empty);
+    let two = start(
+        joins.bootstrap(|it| it.cluster_id = Some(replica.status().cluster_id)),
+        &empty,
+    );
     outcome(replica.change_members(MemberChange::new().add(2, "place 2"))).expect("it is added");
     assert_eq!(outcome(two.read(|it| it.0.count)), Ok(3));
 }

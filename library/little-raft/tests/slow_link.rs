@@ -35,8 +35,8 @@ fn p53_entries_on_a_narrow_link_cost_no_election() {
                 .listen(address)
                 .data_dir(dir.0.join(id.to_string()))
                 .timing(timing())
-                .timeout(Duration::MAX);
-            builder.start(Journal::default()).expect("it starts")
+                .options(|it| it.timeout = Duration::MAX);
+            builder.start(Journal::default).expect("it starts")
         })
         .collect();
     let leader = until("a leader", || {
@@ -47,7 +47,7 @@ fn p53_entries_on_a_narrow_link_cost_no_election() {
     let mib = std::env::var("LITTLE_RAFT_LINK_MIB").ok();
     let mib = mib.map_or(MIB, |it| it.parse().expect("a number"));
     let pending: Vec<_> = (0..(mib << 20) / ENTRY_BYTES)
-        .map(|_| leader.propose(vec![b'x'; ENTRY_BYTES]))
+        .map(|_| leader.propose(vec![b'x'; ENTRY_BYTES].into()))
         .collect();
     for (index, pending) in pending.into_iter().enumerate() {
         assert_eq!(pending.wait(), Ok(index + 1));

@@ -9,12 +9,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use common::straggler::{COMMANDS, Group, STATE_BYTES, STRAGGLER, assert_caught_up, fill};
 use common::{Bound, Journal, outcome, stop, timing, until};
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::MemoryStorage;
+use little_raft::cluster::MemoryCluster;
 use little_raft::error::StorageError;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
 use little_raft::status::State;
-use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write as LogWrite};
-use little_raft::{Builder, Entry, Replica, Snapshot, StateMachine, Storage};
+use little_raft::storage::{
+    Bootstrap, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write as LogWrite,
+};
+use little_raft::{Builder, Context, Replica};
 
 /// A state machine that counts commands. Its snapshots are written only when the test allows it.
 #[derive(Clone, Default)]
@@ -25,13 +27,17 @@ struct Counter {
     may_write: Arc<AtomicBool>,
 }
 
-impl StateMachine for Counter {
+impl RawStateMachine for Counter {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Self;
 
-    fn apply(&mut self, _: Entry<'_>) -> u64 {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
         self.count += 1;
-        self.count
+        Ok(self.count)
     }
     fn snapshot(&self) -> io::Result<Self> {
         self.snapshots.fetch_add(1, Ordering::SeqCst);
@@ -66,9 +72,11 @@ fn alone(storage: &MemoryStorage) -> Builder<Counter> {
 fn commands_are_answered_while_a_snapshot_is_written() {
     let _bound = Bound::new();
     let (machine, storage) = (Counter::default(), MemoryStorage::new());
-    let builder = alone(&storage).snapshot_entries(10);
-    let replica = builder.start(machine.clone()).expect("it starts");
-    let propose = |count| assert_eq!(outcome(replica.propose("+1")), Ok(count));
+    let builder = alone(&storage).options(|it| it.snapshot_entries = 10);
+    let replica = builder
+        .start(common::prepared(machine.clone()))
+        .expect("it starts");
+    let propose = |count| assert_eq!(outcome(replica.propose("+1".into())), Ok(count));
     (1..=10).for_each(propose);
     until("a snapshot is being written", || {
         machine.is_writing.load(Ordering::SeqCst).then_some(())
@@ -83,9 +91,9 @@ fn commands_are_answered_while_a_snapshot_is_written() {
         log.entries(1, 1, 1).is_err().then_some(())
     });
     stop([replica]);
-    let replica = alone(&storage).start(Counter::default());
+    let replica = alone(&storage).start(Counter::default);
     let replica = replica.expect("it starts");
-    assert_eq!(outcome(replica.propose("+1")), Ok(101));
+    assert_eq!(outcome(replica.propose("+1".into())), Ok(101));
 }
 
 #[test]
@@ -93,10 +101,12 @@ fn a_snapshot_is_taken_after_so_many_bytes() {
     let _bound = Bound::new();
     let machine = Counter::default();
     machine.may_write.store(true, Ordering::SeqCst);
-    let builder = alone(&MemoryStorage::new()).snapshot_bytes(100_000..=100_000);
-    let replica = builder.start(machine.clone()).expect("it starts");
+    let builder = alone(&MemoryStorage::new()).options(|it| it.snapshot_bytes = 100_000..=100_000);
+    let replica = builder
+        .start(common::prepared(machine.clone()))
+        .expect("it starts");
     for count in 1..=10 {
-        assert_eq!(outcome(replica.propose(vec![0; 10_000])), Ok(count));
+        assert_eq!(outcome(replica.propose(vec![0; 10_000].into())), Ok(count));
         // The read is served after the snapshot that the command may cause.
         assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(count));
         let taken = machine.snapshots.load(Ordering::SeqCst);
@@ -107,11 +117,17 @@ fn a_snapshot_is_taken_after_so_many_bytes() {
 /// A state machine with a state of 100 kB. It counts its snapshots.
 struct Large(Arc<AtomicU64>);
 
-impl StateMachine for Large {
+impl RawStateMachine for Large {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = ();
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _: Entry<'_>) {}
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<()> {
+        Ok(())
+    }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         self.0.fetch_add(1, Ordering::SeqCst);
         Ok(vec![0; 100_000])
@@ -127,10 +143,12 @@ fn a_large_state_is_not_written_again_for_a_few_commands() {
     let builder = Replica::<Large>::builder(1).members([(1, "")]);
     let builder = builder.storage(MemoryStorage::new());
     let builder = builder.cluster(MemoryCluster::new().link(1));
-    let builder = builder.snapshot_bytes(20_000..=1_000_000);
-    let replica = builder.start(Large(taken.clone())).expect("it starts");
+    let builder = builder.options(|it| it.snapshot_bytes = 20_000..=1_000_000);
+    let replica = builder
+        .start(common::prepared(Large(taken.clone())))
+        .expect("it starts");
     for _ in 0..30 {
-        outcome(replica.propose(vec![0; 10_000])).expect("it is applied");
+        outcome(replica.propose(vec![0; 10_000].into())).expect("it is applied");
     }
     // After 20 kB, and then after 100 kB each.
     let taken = taken.load(Ordering::SeqCst);
@@ -172,8 +190,10 @@ fn a_follower_that_lags_keeps_no_more_of_the_log_than_asked_for() {
         let builder = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
         let builder = builder.timing(timing()).cluster(hub.link(id));
         let builder = builder.storage(storages[id as usize - 1].clone());
-        let builder = builder.snapshot_bytes(500..=500).held_log_max(1_000);
-        builder.start(machine).expect("it starts")
+        let builder = builder
+            .options(|it| it.snapshot_bytes = 500..=500)
+            .held_log_max(1_000);
+        builder.start(common::prepared(machine)).expect("it starts")
     });
     let leader = until("a leader", || {
         let leads = |it: &Replica<Counter>| it.status().state == State::Leader;
@@ -183,7 +203,7 @@ fn a_follower_that_lags_keeps_no_more_of_the_log_than_asked_for() {
     laggard.hangs.store(true, Ordering::SeqCst);
     let log = storages[leader].reader();
     until("the log is cut", || {
-        let _leadership_may_move = outcome(group[leader].propose("+1"));
+        let _leadership_may_move = outcome(group[leader].propose("+1".into()));
         log.entries(1, 1, 1).is_err().then_some(())
     });
     laggard.hangs.store(false, Ordering::SeqCst);
@@ -196,7 +216,7 @@ fn a_follower_needs_one_snapshot_however_much_is_written_meanwhile() {
     let start = |id| {
         group.start_with(id, Journal::default(), |builder| {
             let builder = builder.held_log_max(STATE_BYTES / 8);
-            builder.snapshot_rate(STATE_BYTES / 4)
+            builder.options(|it| it.snapshot_rate = Some(STATE_BYTES / 4))
         })
     };
     let pair = fill(&group, [start(1), start(2)]);
@@ -208,7 +228,7 @@ fn a_follower_needs_one_snapshot_however_much_is_written_meanwhile() {
         until("more of the snapshot", || {
             (group.proxy.passed() > written).then_some(())
         });
-        outcome(pair[0].propose(filling.clone())).expect("it is applied");
+        outcome(pair[0].propose(filling.clone().into())).expect("it is applied");
         written += filling.len() as u64;
     }
     assert_caught_up(&straggler, &pair[0]);

@@ -11,12 +11,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use common::{Dir, Journal};
-use little_raft::builtin::{MemoryCluster, MemoryLink, MemoryStorage, TcpCluster, WalStorage};
-use little_raft::cluster::{Inbox, Message};
+use little_raft::cluster::{Inbox, MemoryCluster, Message, ReplicaId};
 use little_raft::error::StorageError;
-use little_raft::storage::{Bootstrap, Identity, LogReader, Opened, SnapshotFiles, Space, Write};
+use little_raft::internals::{TcpCluster, WalStorage};
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::storage::{
+    Bootstrap, Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+};
 use little_raft::testing::{self, Broken};
-use little_raft::{Bytes, Cluster, Entry, ReplicaId, StateMachine, Storage};
+use little_raft::{Cluster, Context};
 
 #[test]
 fn the_parts_of_the_library_keep_their_promises() {
@@ -103,7 +106,7 @@ fn a_storage_that_breaks_a_promise_is_found() {
 }
 
 /// A link that changes the term of messages.
-struct Alters(MemoryLink);
+struct Alters(Box<dyn Cluster>);
 
 impl Cluster for Alters {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
@@ -121,19 +124,23 @@ impl Cluster for Alters {
 #[test]
 fn a_cluster_that_alters_messages_is_found() {
     let hub = MemoryCluster::new();
-    let checked = testing::cluster(|id| Alters(hub.link(id)));
+    let checked = testing::cluster(|id| Alters(Box::new(hub.link(id))));
     is_found(checked, "arrive as they were sent", "another content");
 }
 
 /// Answers with the number of machines that were made.
 struct Looks(u64);
 
-impl StateMachine for Looks {
+impl RawStateMachine for Looks {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _: Entry<'_>) -> u64 {
-        self.0
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
+        Ok(self.0)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok(Vec::new())
@@ -147,13 +154,17 @@ impl StateMachine for Looks {
 #[derive(Default)]
 struct Forgets(u64);
 
-impl StateMachine for Forgets {
+impl RawStateMachine for Forgets {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _: Entry<'_>) -> u64 {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
         self.0 += 1;
-        self.0
+        Ok(self.0)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok(Vec::new())

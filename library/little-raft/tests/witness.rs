@@ -7,31 +7,37 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use common::{Bound, Dir, Group, Journal, members, outcome, stop, timing, until};
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::{MemoryStorage, WalStorage};
+use little_raft::cluster::{MemberChange, MemoryCluster, ReplicaId, Witness};
 use little_raft::error::{
-    ChangeError, MembersError, RecoverError, StartError, StopReason, StorageError, TransferError,
+    ChangeError, MembersError, StartError, StopReason, StorageError, TransferError,
 };
-use little_raft::recovery::{Recovery, recover_group};
+use little_raft::internals::WalStorage;
+use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
-use little_raft::{Builder, MemberChange, Replica, ReplicaId, StateMachine, Storage, Witness};
+use little_raft::storage::{
+    Bootstrap, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+};
+use little_raft::{Builder, Replica};
 use little_raft_core::{Base, HardState, Member, Membership, Position};
+use little_raft_tools::RecoverError;
+use little_raft_tools::recover::{Recovery, recover_group};
 
 const WITNESS: u64 = 3;
 
-fn described<M: StateMachine>(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<M> {
+fn described<M: RawStateMachine>(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<M> {
     let builder = Replica::builder(id).members(members.to_vec());
-    let builder = builder.witnesses([WITNESS]).timing(timing());
+    let builder = builder
+        .bootstrap(|it| it.witnesses = vec![WITNESS.into()])
+        .timing(timing());
     builder.data_dir(dir.join(id.to_string()))
 }
 
 fn full(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = described(id, members, dir);
-    builder.start(Journal::default()).expect("it starts")
+    builder.start(Journal::default).expect("it starts")
 }
 
-fn witness(members: &[(u64, String)], dir: &Path) -> Witness {
+fn witness(members: &[(u64, String)], dir: &Path) -> Replica<Witness> {
     let builder = described(WITNESS, members, dir);
     builder.start_witness().expect("it starts")
 }
@@ -42,7 +48,7 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 
 fn propose(replica: &Replica<Journal>, count: usize) {
     for number in 0..count {
-        outcome(replica.propose(format!("command {number}"))).expect("a majority is up");
+        outcome(replica.propose(format!("command {number}").into())).expect("a majority is up");
     }
 }
 
@@ -52,7 +58,7 @@ fn leads(replica: &Replica<Journal>) {
     });
 }
 
-fn follows(witness: &Witness, leader: u64) {
+fn follows(witness: &Replica<Witness>, leader: u64) {
     until("it follows", || {
         (witness.status().leader == Some(ReplicaId(leader))).then_some(())
     });
@@ -82,7 +88,7 @@ impl Storage for Seen {
 }
 
 struct Watched {
-    replica: Witness,
+    replica: Replica<Witness>,
     reader: Arc<dyn LogReader>,
 }
 
@@ -141,14 +147,14 @@ fn two_full_replicas_and_a_witness_outlive_one_of_them() {
 struct Three {
     hub: MemoryCluster,
     full: Vec<Option<Replica<Journal>>>,
-    witness: Witness,
+    witness: Replica<Witness>,
     _bound: Bound,
 }
 
 impl Three {
     fn new() -> Self {
         let hub = MemoryCluster::new();
-        let full = [1, 2].map(|id| in_memory(&hub, id).start(Journal::default()));
+        let full = [1, 2].map(|id| in_memory(&hub, id).start(Journal::default));
         let witness = in_memory(&hub, WITNESS).start_witness();
         Self {
             full: full.map(|it| Some(it.expect("it starts"))).into(),
@@ -170,9 +176,11 @@ impl Three {
     }
 }
 
-fn in_memory<M: StateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
+fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
     let builder = Replica::builder(id).members((1..=3).map(|id| (id, "")));
-    let builder = builder.witnesses([WITNESS]).timing(timing());
+    let builder = builder
+        .bootstrap(|it| it.witnesses = vec![WITNESS.into()])
+        .timing(timing());
     builder.storage(MemoryStorage::new()).cluster(hub.link(id))
 }
 
@@ -192,9 +200,11 @@ fn a_witness_supplies_what_only_it_has_left() {
     assert_eq!(there.len(), 6, "{there:?}");
 }
 
-fn joiner<M: StateMachine>(id: u64, group: &Group) -> Builder<M> {
+fn joiner<M: RawStateMachine>(id: u64, group: &Group) -> Builder<M> {
     let joiner = Replica::builder(id).join_once_added((1..=4).map(|id| (id, "")));
-    let joiner = joiner.cluster_id(group.at(1).cluster_id()).timing(timing());
+    let joiner = joiner
+        .bootstrap(|it| it.cluster_id = Some(group.at(1).status().cluster_id))
+        .timing(timing());
     let joiner = joiner.storage(MemoryStorage::new());
     joiner.cluster(group.hub.link(id))
 }
@@ -208,11 +218,11 @@ fn a_witness_joins_and_leaves() {
     assert!(joined.is_voter(ReplicaId(WITNESS)) && !joined.may_lead(ReplicaId(WITNESS)));
     let leader = group.leader();
     group.hub.isolate(3 - leader);
-    outcome(group.at(leader).propose("x")).expect("the witness acknowledges");
+    outcome(group.at(leader).propose("x".into())).expect("the witness acknowledges");
     group.hub.heal();
     let away = MemberChange::new().remove(WITNESS);
     outcome(group.at(leader).change_members(away)).expect("it leaves");
-    until("it stops", || witness.stopped());
+    until("it stops", || witness.status().stopped);
 }
 
 #[test]
@@ -252,19 +262,22 @@ fn who_is_a_witness_is_said_the_same_everywhere() {
     };
     let start = |builder| {
         in_memory(builder)
-            .start(Journal::default())
+            .start(Journal::default)
             .expect_err("it can't")
     };
     for (error, text) in [
         (
-            start(three(3).witnesses([3])),
+            start(three(3).bootstrap(|it| it.witnesses = vec![3.into()])),
             "start it with `start_witness`",
         ),
         (
-            start(three(1).witnesses([9])),
+            start(three(1).bootstrap(|it| it.witnesses = vec![9.into()])),
             "replica 9 is not among the members",
         ),
-        (start(three(1).witnesses([1, 2, 3])), "nobody could lead"),
+        (
+            start(three(1).bootstrap(|it| it.witnesses = [1, 2, 3].map(Into::into).into())),
+            "nobody could lead",
+        ),
         (
             Replica::builder(1)
                 .members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")])
@@ -276,16 +289,16 @@ fn who_is_a_witness_is_said_the_same_everywhere() {
         assert!(error.to_string().contains(text), "{error}");
     }
     let one = [
-        little_raft::members::Member::voter(1, "a"),
-        little_raft::members::Member::voter(2, "b"),
+        little_raft::cluster::Member::voter(1, "a"),
+        little_raft::cluster::Member::voter(2, "b"),
     ];
     let other = [
         one[0].clone(),
-        little_raft::members::Member::witness(2, "b"),
+        little_raft::cluster::Member::witness(2, "b"),
     ];
     assert_ne!(
-        little_raft::cluster::cluster_id("", &one),
-        little_raft::cluster::cluster_id("", &other)
+        little_raft::internals::cluster_id("", &one),
+        little_raft::internals::cluster_id("", &other)
     );
 }
 
@@ -302,7 +315,7 @@ fn a_member_stays_what_it_was_when_it_joined() {
             .data_dir(dir.0.join(id.to_string()))
     };
     let error = at(3)
-        .start(Journal::default())
+        .start(Journal::default)
         .map(drop)
         .expect_err("it is a witness");
     assert!(
@@ -324,7 +337,7 @@ fn a_member_stays_what_it_was_when_it_joined() {
 #[test]
 fn who_joins_as_something_else_than_it_is_stops() {
     let group = Group::new(2);
-    let full = joiner(3, &group).start(Journal::default());
+    let full = joiner(3, &group).start(Journal::default);
     let full = full.expect("it starts");
     let witness = joiner(4, &group).start_witness().expect("it starts");
     let changes = MemberChange::new()
@@ -333,8 +346,8 @@ fn who_joins_as_something_else_than_it_is_stops() {
         .once_committed();
     outcome(group.at(1).change_members(changes)).expect("they join");
     let ends = [
-        until("it stops", || full.stopped()),
-        until("it stops", || witness.stopped()),
+        until("it stops", || full.status().stopped),
+        until("it stops", || witness.status().stopped),
     ];
     for reason in ends {
         assert_eq!(reason, StopReason::RoleMismatch);
@@ -348,7 +361,9 @@ fn a_witness_starts_with_a_membership_of_a_former_replica() {
     let dir = Dir::new("former-replica");
     let builder = || {
         let builder = Replica::builder(WITNESS).join_once_added((1..=3).map(|id| (id, "")));
-        let builder = builder.cluster_id(7).data_dir(&dir.0);
+        let builder = builder
+            .bootstrap(|it| it.cluster_id = Some(7))
+            .data_dir(&dir.0);
         builder.cluster(MemoryCluster::new().link(WITNESS))
     };
     let witness = builder().start_witness().expect("it starts");

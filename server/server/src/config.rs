@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use little_raft::ReplicaId;
-use little_raft::Timing;
-use little_raft::builtin::Tls;
+use little_raft::cluster::ReplicaId;
+use little_raft::config::{Timing, Tls};
 use little_raft::heal::Healing;
+use little_raft::internals::Partition;
 use little_raft::storage::Identity;
-use little_raft::testing::Partition;
 use little_raft_archive::args::WriteArgs;
 use little_raft_archive::{Archive, Settings};
 use little_raft_cli::times::seconds;

@@ -6,9 +6,9 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use little_raft::builtin::WalStorage;
-use little_raft::storage::Identity;
-use little_raft::{ReplicaId, Storage};
+use little_raft::cluster::ReplicaId;
+use little_raft::internals::WalStorage;
+use little_raft::storage::{Identity, Storage};
 use rustix::io::Errno;
 
 const MARK: &str = "This directory is a witness's: little-raft serve --witness\n";

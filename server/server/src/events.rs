@@ -6,9 +6,9 @@ mod tests;
 
 use std::time::Duration;
 
-use little_raft::ReplicaId;
-use little_raft::event::{Event, RaftEvent, VoteRefusal};
-use little_raft::status::State;
+use little_raft::cluster::ReplicaId;
+use little_raft::internals::VoteRefusal;
+use little_raft::status::{Event, RaftEvent, State};
 use little_raft_page::frame::{Kind, PageEvent, Text};
 
 /// A flush that takes longer is told. Heartbeats come as often, so followers begin to wait.

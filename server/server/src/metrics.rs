@@ -7,12 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
-use little_raft::ReplicaId;
-use little_raft::Status;
-use little_raft::event::Event;
-use little_raft::event::{Campaign, RaftEvent};
-use little_raft::members::Role;
-use little_raft::status::State;
+use little_raft::cluster::{ReplicaId, Role};
+use little_raft::internals::Campaign;
+use little_raft::status::{Event, RaftEvent, State, Status};
 use little_raft_api::ETCD_VERSION;
 use prometheus::core::Collector;
 use prometheus::{
@@ -43,7 +40,7 @@ pub struct Metrics {
     /// A witness has none.
     store: OnceLock<StoreMetrics>,
     flushes: Histogram,
-    /// In the order of [`Stage`](little_raft::event::Stage).
+    /// In the order of [`Stage`](little_raft::status::Stage).
     stages: [Histogram; 4],
     elections: IntCounterVec,
     is_healing: IntGauge,

@@ -5,11 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft::ReplicaId;
-use little_raft::error::{ProposeError, ReadError, StopReason, TransferError};
-use little_raft::members::Membership;
-use little_raft::status::{State, StatusWatch};
-use little_raft::{MemberChange, ProposeOptions, Replica, Status as ReplicaStatus};
+use little_raft::Replica;
+use little_raft::cluster::{MemberChange, Membership, ReplicaId};
+use little_raft::config::Timing;
+use little_raft::error::{MembersError, ProposeError, ReadError, StopReason, TransferError};
+use little_raft::internals::to_unix_nanos;
+use little_raft::raw::RawStateMachine;
+use little_raft::request::ProposeOptions;
+use little_raft::status::{State, Status as ReplicaStatus};
 use prost::Message;
 use tonic::Status;
 
@@ -43,6 +46,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The replica, as the API uses it.
 #[derive(Clone)]
 pub struct Node {
+    cluster_id: u64,
     replica: Replica<Store>,
     request_bytes_max: usize,
     metrics: Arc<Metrics>,
@@ -59,6 +63,7 @@ impl Node {
         views: Arc<Views>,
     ) -> Self {
         Self {
+            cluster_id: replica.status().cluster_id,
             replica,
             request_bytes_max,
             metrics,
@@ -160,28 +165,26 @@ impl Node {
 
     /// Waits until this replica leads, and returns its term.
     pub async fn leads(&self) -> u64 {
-        let mut watch = self.replica.watch_status();
-        loop {
-            match watch.next().await {
-                Ok(status) if status.state == State::Leader => return status.term,
-                Ok(_) => {}
-                // It has stopped, and never leads again.
-                Err(_) => return std::future::pending().await,
-            }
+        match self
+            .replica
+            .status_when(|it| it.state == State::Leader)
+            .await
+        {
+            Ok(status) => status.term,
+            // It has stopped, and never leads again.
+            Err(_) => std::future::pending().await,
         }
     }
 
     /// Waits until this replica no longer leads in `term`.
     pub async fn leads_no_longer(&self, term: u64) {
-        let mut watch = self.replica.watch_status();
-        while let Ok(status) = watch.next().await
-            && (status.state, status.term) == (State::Leader, term)
-        {}
+        let is_over = move |it: &ReplicaStatus| (it.state, it.term) != (State::Leader, term);
+        drop(self.replica.status_when(is_over).await);
     }
 
     /// Returns the time that an entry would get now, in nanoseconds since 1970.
     pub fn time(&self) -> u64 {
-        self.replica.time()
+        to_unix_nanos(self.replica.status().time)
     }
 
     /// Waits until this replica has applied everything that any replica acknowledged before the call.
@@ -189,7 +192,7 @@ impl Node {
     /// # Errors
     /// If there is no leader, or this replica can't serve the read, in etcd's words.
     pub async fn barrier(&self) -> Result<(), Status> {
-        self.replica.read_barrier().await.map_err(not_read)
+        self.replica.read(|_| ()).await.map_err(not_read)
     }
 
     /// Waits until this replica has applied everything that a leader has confirmed as committed since this replica started.
@@ -220,6 +223,17 @@ impl Node {
         changed.map_err(not_changed)
     }
 
+    /// Changes the timeouts of the whole cluster.
+    ///
+    /// # Errors
+    /// As for [`change_members`](Self::change_members).
+    pub async fn set_timing(&self, timing: Timing) -> Result<Membership, Status> {
+        let changed = tokio::time::timeout(CHANGE_TIMEOUT, self.replica.set_timing(timing)).await;
+        changed
+            .unwrap_or(Err(MembersError::Unknown))
+            .map_err(not_changed)
+    }
+
     /// Transfers leadership to the voter `to`, and returns when this replica has seen it lead. It tries only once:
     /// writes wait during the transfer, and the voter may be dead.
     ///
@@ -229,7 +243,9 @@ impl Node {
         match self.replica.transfer_leadership(Some(to)).await {
             Ok(_) => Ok(()),
             Err(TransferError::NotLeader { leader }) if leader == Some(to) => Ok(()),
-            Err(TransferError::NotTaken) if self.replica.stopped().is_some() => Err(stopped()),
+            Err(TransferError::NotTaken) if self.replica.status().stopped.is_some() => {
+                Err(stopped())
+            }
             Err(TransferError::NotTaken) => Err(transfer_took_too_long()),
             Err(error) => Err(Status::failed_precondition(error.to_string())),
         }
@@ -237,29 +253,24 @@ impl Node {
 
     /// Returns the cluster's id. It is the same on all replicas, and doesn't change with the members.
     pub fn cluster_id(&self) -> u64 {
-        self.replica.cluster_id()
+        self.cluster_id
     }
 
     /// Returns after a change of leadership or membership, or after `time`.
     pub async fn changed_or(&self, time: Duration) {
-        let mut watch = self.replica.watch_status();
-        let changed = async {
-            // The first item is the current status.
-            drop(watch.next().await);
-            drop(watch.next().await);
-        };
+        let seen = self.replica.status().revision;
+        let changed = self.replica.status_when(move |it| it.revision > seen);
         drop(tokio::time::timeout(time, changed).await);
     }
 
     /// Waits until a leader is known, or until none is. Waits for ever once the replica has stopped.
     pub async fn until_leader(&self, is_known: bool) {
-        let mut watch = self.replica.watch_status();
-        while let Ok(status) = watch.next().await {
-            if status.leader.is_some() == is_known {
-                return;
-            }
+        let known = self
+            .replica
+            .status_when(move |it| it.leader.is_some() == is_known);
+        if known.await.is_err() {
+            std::future::pending().await
         }
-        std::future::pending().await
     }
 
     /// Returns the replica's status.
@@ -269,7 +280,7 @@ impl Node {
 
     /// Waits until the replica has stopped, and returns the reason.
     pub async fn ended(&self) -> StopReason {
-        ended(self.replica.watch_status()).await
+        ended(&self.replica).await
     }
 
     /// Stops the replica in order, and returns once everything is flushed.
@@ -292,15 +303,9 @@ fn is_vital(command: &Kind) -> bool {
 }
 
 /// Waits until the replica of this new watch has stopped, and returns the reason.
-pub async fn ended(mut watch: StatusWatch) -> StopReason {
-    loop {
-        match watch.next().await.map(|status| status.stopped) {
-            Ok(Some(reason)) => return reason,
-            Ok(None) => {}
-            // The watch was used before, and has told the reason.
-            Err(_) => return StopReason::Requested,
-        }
-    }
+pub async fn ended<M: RawStateMachine>(replica: &Replica<M>) -> StopReason {
+    let never = replica.status_when(|_| false).await;
+    never.expect_err("only the end of the replica completes this wait")
 }
 
 fn not_read(error: ReadError) -> Status {

@@ -16,10 +16,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use little_raft::record::playback::Record;
-use little_raft::record::{self, TimedEvent, simulated};
 use little_raft_page::answers;
 use little_raft_page::frame::Recording;
+use little_raft_tools::record::playback::Record;
+use little_raft_tools::record::{self, TimedEvent, simulated};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::net::TcpListener;

@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use little_raft::Position;
-use little_raft::StateMachine;
-use little_raft::members::Member;
-use little_raft::recovery::{Recovered, Recovery, Survivor, inspect_group, recover_group};
+use little_raft::cluster::Member;
+use little_raft::raw::{DurableStateMachine, Position};
 use little_raft_archive::args::KeyArgs;
 use little_raft_archive::{ArchiveError, Branch};
 use little_raft_cli::progress;
+use little_raft_tools::recover::{Recovered, Recovery, Survivor, inspect_group, recover_group};
 
 use crate::backup::bump::{self, Bump};
 use crate::data_dir::{log_dir, store_file};
@@ -43,7 +42,7 @@ pub struct RecoverArgs {
 pub enum RecoverError {
     /// The replica can't be recovered.
     #[error(transparent)]
-    Group(#[from] little_raft::error::RecoverError),
+    Group(#[from] little_raft_tools::RecoverError),
     /// Its store can't be used.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -59,7 +58,7 @@ impl RecoverError {
     /// Returns 3 for damaged data, else 1.
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Group(little_raft::error::RecoverError::Damaged(_))
+            Self::Group(little_raft_tools::RecoverError::Damaged(_))
             | Self::Store(StoreError::Damaged { .. }) => ExitCode::from(3),
             _ => ExitCode::from(1),
         }
@@ -81,7 +80,7 @@ pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
     out.write_all(remembered(&survivor, &args.data_dir).as_bytes())?;
     let replica = survivor.replica;
     if survivor.membership.is_witness(replica) {
-        return Err(little_raft::error::RecoverError::Witness { replica, dir: log }.into());
+        return Err(little_raft_tools::RecoverError::Witness { replica, dir: log }.into());
     }
     if !args.accept_data_loss {
         out.write_all(consequences(&survivor, args).as_bytes())?;
@@ -97,7 +96,7 @@ fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
     let file = store_file(&args.data_dir);
     // `Store::open` would create a missing file. A replica without a store applies its log from the beginning.
     let store = file.exists().then(|| Store::open(&file)).transpose()?;
-    let durable = store.as_ref().and_then(StateMachine::durable);
+    let durable = store.as_ref().map(DurableStateMachine::durable);
     let at = durable.map_or(Position::default(), |(position, _)| position);
     let _sign = progress::busy("recovering");
     let (mut recovery, mut bump) = (

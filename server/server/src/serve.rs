@@ -45,13 +45,18 @@ use crate::watch::Hub;
 use announce::announce;
 use early::Early;
 pub use error::ServeError;
+use little_raft::config::Timing;
 use little_raft::error::StopReason;
-use little_raft::{Builder, Replica, StateMachine, Timing};
+use little_raft::raw::RawStateMachine;
+use little_raft::{Builder, Replica};
 
 /// Time that requests under way get to finish when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that a proposal or read may take, in addition to two election timeouts. etcd gives up after the same time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The size limit of the log that is retained for lagging members.
+const RETAINED_BYTES: u64 = 64 << 20;
 
 /// The clients of a port, and what they find there.
 type Port = (Clients, Content);
@@ -288,7 +293,7 @@ async fn witness(
         async move { views.run(status, stopping).await }
     });
     tracing::info!(id = %config.id, "a witness: it votes, and has no data");
-    let ended = node::ended(witness.replica.watch_status());
+    let ended = node::ended(&witness.replica);
     let routers = Arc::clone(&witness).routers();
     let ended = serve_all(config, routers, ended, ports, stopping).await;
     let stopped = witness.replica.stop().await;
@@ -302,7 +307,10 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
     expiry::watch(config, &metrics);
     metrics.add_store(reader.clone(), config.quota_bytes);
     let views = Views::new(config.id);
-    let replica = archive::keep_log(config, group(config, &metrics, &views)).start(store)?;
+    let replica = archive::keep_log(config, group(config, &metrics, &views)).start_any({
+        let mut store = Some(store);
+        move || store.take().expect("it is opened once")
+    })?;
     let archiver = archive::start(config, &replica)?;
     let hub = Arc::new(Hub::new(reader.clone(), config.progress_interval));
     tokio::spawn({
@@ -352,7 +360,7 @@ fn request_timeout(config: &Config) -> Duration {
     REQUEST_TIMEOUT + 2 * config.election_timeout
 }
 
-fn group<M: StateMachine>(
+fn group<M: RawStateMachine>(
     config: &Config,
     metrics: &Arc<Metrics>,
     views: &Arc<Views>,
@@ -386,7 +394,7 @@ fn group<M: StateMachine>(
         None => builder.heal(false),
     };
     if config.waits_for_all {
-        builder = builder.wait_for_all_initial_members();
+        builder = builder.bootstrap(|it| it.wait_for_all = true);
     }
     let timing = Timing {
         heartbeat: config.heartbeat,
@@ -396,12 +404,17 @@ fn group<M: StateMachine>(
         builder = builder.listen(address.to_string());
     }
     builder
-        .witnesses(witnesses.map(|it| it.id))
-        .cluster_token(&config.token)
+        .bootstrap(|it| {
+            it.witnesses.extend(witnesses.map(|it| it.id));
+            it.token.clone_from(&config.token);
+        })
         .data_dir(log_dir(&config.data_dir))
         .timing(timing)
-        .snapshot_entries(config.snapshot_count)
-        .timeout(request_timeout(config))
+        .options(|it| {
+            it.retained_entries = Some(config.snapshot_count);
+            it.retained_bytes = Some(RETAINED_BYTES);
+            it.timeout = request_timeout(config);
+        })
         .observer(move |event| {
             metrics.hear(event);
             views.hear(event);

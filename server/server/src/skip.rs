@@ -4,7 +4,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use little_raft::skip::{EntryId, skip_entry};
+use little_raft::error::EntryId;
+use little_raft_tools::skip::skip_entry;
 
 use crate::data_dir::log_dir;
 

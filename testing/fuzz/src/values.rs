@@ -159,7 +159,6 @@ fn kind(u: &mut Unstructured<'_>) -> Result<EntryKind> {
         EntryKind::Command,
         EntryKind::Noop,
         EntryKind::Membership,
-        EntryKind::Commands,
         EntryKind::Session,
         EntryKind::Digest,
         EntryKind::Wake,

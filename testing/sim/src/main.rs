@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use little_raft::record::simulated;
 use little_raft_sim::{Histogram, Options, Report, Simulation, in_order};
+use little_raft_tools::record::simulated;
 
 use arguments::Arguments;
 use print::Tally;

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt;
 
-use little_raft::record::playback::Record;
+use little_raft_tools::record::playback::Record;
 
 use crate::coverage::Coverage;
 

@@ -3,8 +3,8 @@
 
 use std::process::Command;
 
-use little_raft::record::{simulated, timeline_of};
 use little_raft_sim::{Histogram, Simulation};
+use little_raft_tools::record::{simulated, timeline_of};
 
 fn last_line(arguments: &[&str]) -> String {
     let command = Command::new(env!("CARGO_BIN_EXE_littleraft-sim"))

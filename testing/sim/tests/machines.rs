@@ -6,8 +6,11 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::Instant;
 
-use little_raft::state_machine::LibraryState;
-use little_raft::{Entry, Position, StateMachine};
+use little_raft::Context;
+use little_raft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, Position,
+    RawStateMachine,
+};
 use little_raft_sim::{Chance, Histogram, SimDisk, Simulation, simulate};
 use little_raft_wal::Disk;
 
@@ -26,17 +29,21 @@ enum Wrong {
 /// A [`Histogram`] with one of these mistakes.
 struct Bad(HashMap<u8, u64>, Wrong);
 
-impl StateMachine for Bad {
+impl RawStateMachine for Bad {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: Entry<'_>) -> u64 {
-        *self.0.entry(entry.command[0]).or_default() += 1;
-        match self.1 {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<u64> {
+        *self.0.entry(command[0]).or_default() += 1;
+        Ok(match self.1 {
             Wrong::Order => self.0.values().next().copied().unwrap_or_default(),
             Wrong::Clock => Instant::now().elapsed().as_nanos() as u64,
-            Wrong::Snapshot => self.0[&entry.command[0]],
-        }
+            Wrong::Snapshot => self.0[&command[0]],
+        })
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         let least = u64::from(self.1 == Wrong::Snapshot) + 1;
@@ -178,13 +185,17 @@ impl Stored {
     }
 }
 
-impl StateMachine for Stored {
+impl RawStateMachine for Stored {
+    type Kind = Durable;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _: Entry<'_>) -> u64 {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
         self.count += 1;
-        self.count
+        Ok(self.count)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok(self.count.to_le_bytes().to_vec())
@@ -195,6 +206,9 @@ impl StateMachine for Stored {
         self.count = u64::from_le_bytes(count);
         Ok(())
     }
+}
+
+impl DurableStateMachine for Stored {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         let numbers = [self.count, upto.index, upto.term].map(u64::to_le_bytes);
         let (new, state) = (Path::new("machine/new"), Path::new("machine/state"));
@@ -208,8 +222,9 @@ impl StateMachine for Stored {
         self.stored = (upto, library.clone());
         Ok(())
     }
-    fn durable(&self) -> Option<(Position, LibraryState)> {
-        Some(self.stored.clone())
+
+    fn durable(&self) -> (Position, LibraryState) {
+        self.stored.clone()
     }
 }
 

@@ -10,10 +10,10 @@ use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft::members::Role;
-use little_raft::state_machine::Question;
-use little_raft::status::Follower;
-use little_raft::{Replica, ReplicaId, StateMachine, Status};
+use little_raft::Replica;
+use little_raft::cluster::{ReplicaId, Role};
+use little_raft::raw::{Question, RawStateMachine};
+use little_raft::status::{Follower, Status};
 use tokio::time::{sleep, timeout};
 
 use super::{DiskSpace, INTERVAL};
@@ -37,9 +37,9 @@ impl DiskSpace {
     }
 
     /// Runs until the replica stops.
-    pub(super) async fn coordinate<M: StateMachine>(self, replica: Replica<M>) {
+    pub(super) async fn coordinate<M: RawStateMachine>(self, replica: Replica<M>) {
         let mut leader_since = None;
-        while replica.stopped().is_none() {
+        while replica.status().stopped.is_none() {
             let status = replica.status();
             if status.leader == Some(status.id) {
                 let since = leader_since.get_or_insert_with(Instant::now);
@@ -77,7 +77,7 @@ impl DiskSpace {
         (is_leader_full && !is_full && has_all_reports).then_some(successor.id)
     }
 
-    async fn query_leader<M: StateMachine>(&self, replica: &Replica<M>) {
+    async fn query_leader<M: RawStateMachine>(&self, replica: &Replica<M>) {
         if !self.0.has_new_data.swap(false, Relaxed) && !self.is_full() {
             return;
         }

@@ -13,7 +13,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use little_raft::ReplicaId;
+use little_raft::cluster::ReplicaId;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::failure::Failure;

@@ -38,7 +38,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Json, Router};
-use little_raft::ReplicaId;
+use little_raft::cluster::ReplicaId;
 use tokio::sync::Semaphore;
 
 use crate::failure::Failure;

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use little_raft::ReplicaId;
+use little_raft::cluster::ReplicaId;
 use thiserror::Error;
 use tokio::time::sleep;
 
@@ -73,7 +73,7 @@ impl Peers {
     /// The host is the one at which the replicas reach each other.
     fn address(&self, id: ReplicaId) -> Option<String> {
         let port = *lock(&self.service.state.catalog).ports.get(&id.0)?;
-        let members = self.service.replica.members();
+        let members = self.service.replica.status().members;
         let member = members.iter().find(|member| member.id == id)?;
         Some(format!("{}:{port}", member.address.rsplit_once(':')?.0))
     }
@@ -108,7 +108,10 @@ impl Peers {
     /// # Errors
     /// If the answer is not the page.
     pub async fn get(&self, from: ReplicaId, path: &str) -> Result<Body, Unanswered> {
-        let path = format!("/replica/{}/{path}", self.service.replica.cluster_id());
+        let path = format!(
+            "/replica/{}/{path}",
+            self.service.replica.status().cluster_id
+        );
         let mut request = Request::get(path)
             .body(Body::empty())
             .expect("it is a path");

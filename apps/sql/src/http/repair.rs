@@ -9,7 +9,7 @@ use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use little_raft::ReplicaId;
+use little_raft::cluster::ReplicaId;
 use rand::seq::SliceRandom;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
@@ -78,7 +78,7 @@ pub async fn send(
 
 /// Rejects a request from a replica of another cluster.
 pub fn check_group(site: &Site, cluster: u64) -> Result<(), StatusCode> {
-    let is_ours = cluster == site.service.replica.cluster_id();
+    let is_ours = cluster == site.service.replica.status().cluster_id;
     is_ours.then_some(()).ok_or(StatusCode::NOT_FOUND)
 }
 
@@ -100,7 +100,7 @@ async fn keep_repairing(site: Arc<Site>) {
 
 /// Returns whether another replica had the database.
 async fn repair(site: &Arc<Site>, database: &Arc<Database>) -> bool {
-    let mut others = Vec::from_iter(site.service.replica.members().iter().map(|it| it.id));
+    let mut others = Vec::from_iter(site.service.replica.status().members.iter().map(|it| it.id));
     others.retain(|id| *id != site.id);
     others.shuffle(&mut rand::rng());
     let (name, mut reasons) = (&database.name, String::new());

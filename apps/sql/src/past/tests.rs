@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use apps_group::{RestoreOptions, patiently};
-use little_raft::{Entry, StateMachine};
+use little_raft::Context;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft_archive::{Archive, Archiver, Moment, Settings};
 use tempfile::TempDir;
 
@@ -27,14 +28,18 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A machine whose snapshots wait between their catalog and their files. Each sends a sender, and goes on when that is dropped.
 struct Held(Arc<Mutex<Replica>>, mpsc::Sender<mpsc::Sender<()>>);
 
-impl StateMachine for Held {
+impl RawStateMachine for Held {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = bool;
     type Snapshot = Snapshot;
 
-    fn apply(&mut self, entry: Entry<'_>) -> bool {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<bool> {
         let mut files = lock(&self.0);
-        files.index = entry.position.index - 1;
-        files.apply_bytes(entry.command.to_vec())
+        files.index = context.index - 1;
+        Ok(files.apply_bytes(command.to_vec()))
     }
 
     fn snapshot(&self) -> io::Result<Snapshot> {

@@ -4,8 +4,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use little_raft::state_machine::LibraryState;
-use little_raft::{Position, ReplicaId, Snapshot, StateMachine};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::{LibraryState, Position, RawStateMachine, Snapshot};
 
 use crate::files::new_file::NewFile;
 use crate::files::pages::PAGE_BYTES;

@@ -8,8 +8,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use apps_group::DiskSpace;
 use bytes::Bytes;
-use little_raft::state_machine::{LibraryState, Question, Stager};
-use little_raft::{Entry, Position, ReplicaId, StateMachine};
+use little_raft::Context;
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, Question,
+    RawStateMachine, Stager,
+};
 
 use crate::files::databases::Databases;
 use crate::files::directory;
@@ -273,12 +277,16 @@ fn expect_all(databases: &Databases, catalog: &Catalog) {
     }
 }
 
-impl StateMachine for Machine {
+impl RawStateMachine for Machine {
+    type Kind = Durable;
+    type Command = Bytes;
     type Response = Outcome;
     type Snapshot = Snapshot;
 
-    fn apply(&mut self, _: Entry<'_>) -> Outcome {
-        unreachable!("the library calls `try_apply`")
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<Outcome> {
+        Ok(unreachable!("the library calls `try_apply`"))
     }
 
     fn try_apply(&mut self, entry: Entry<'_>) -> io::Result<Outcome> {
@@ -301,35 +309,8 @@ impl StateMachine for Machine {
         Ok(outcome)
     }
 
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        self.applied = upto.index;
-        let (since, bytes) = self.unflushed;
-        let is_much = upto.index >= since + FLUSH_EVERY.0 || bytes >= FLUSH_EVERY.1;
-        if is_much || self.is_flush_due {
-            let state = Flushed {
-                position: (upto.index, upto.term),
-                library: library.0.to_vec(),
-                catalog: lock(&self.shared.catalog).clone(),
-                staged: self.staged.progress,
-            };
-            self.flusher.flush(state, self.staged.earlier_files()?);
-            (self.unflushed, self.is_flush_due) = ((upto.index, 0), false);
-        }
-        self.flusher.check()
-    }
-
-    fn durable(&self) -> Option<(Position, LibraryState)> {
-        Some(self.flusher.durable())
-    }
-
     fn snapshot(&self) -> io::Result<Snapshot> {
         Ok(self.snapshot_with(Box::new(Inventory::new)))
-    }
-
-    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Snapshot> {
-        let shared = Arc::clone(&self.shared);
-        let ask = move || shared.ask_inventory.get().map(|ask| ask(recipient));
-        Ok(self.snapshot_with(Box::new(move || ask().unwrap_or_default())))
     }
 
     /// The files are compared with the catalog, so this covers them, too. With one database, it is the digest of the former program.
@@ -353,10 +334,6 @@ impl StateMachine for Machine {
         self.disk.answer(question)
     }
 
-    fn stager(&self) -> Option<Arc<dyn Stager>> {
-        Some(Arc::new(Receiver(Arc::clone(&self.shared.databases))))
-    }
-
     /// The files have arrived before. A database whose file is gone by now is found damaged, and is fetched again.
     fn restore(&mut self, head: &mut dyn Read) -> io::Result<()> {
         let head = Head::read(head)?;
@@ -366,5 +343,38 @@ impl StateMachine for Machine {
         self.shared.receipts.note_gap();
         self.is_flush_due = true;
         Ok(())
+    }
+}
+
+impl DurableStateMachine for Machine {
+    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+        self.applied = upto.index;
+        let (since, bytes) = self.unflushed;
+        let is_much = upto.index >= since + FLUSH_EVERY.0 || bytes >= FLUSH_EVERY.1;
+        if is_much || self.is_flush_due {
+            let state = Flushed {
+                position: (upto.index, upto.term),
+                library: library.0.to_vec(),
+                catalog: lock(&self.shared.catalog).clone(),
+                staged: self.staged.progress,
+            };
+            self.flusher.flush(state, self.staged.earlier_files()?);
+            (self.unflushed, self.is_flush_due) = ((upto.index, 0), false);
+        }
+        self.flusher.check()
+    }
+
+    fn durable(&self) -> (Position, LibraryState) {
+        self.flusher.durable()
+    }
+
+    fn stager(&self) -> Option<Arc<dyn Stager>> {
+        Some(Arc::new(Receiver(Arc::clone(&self.shared.databases))))
+    }
+
+    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Snapshot> {
+        let shared = Arc::clone(&self.shared);
+        let ask = move || shared.ask_inventory.get().map(|ask| ask(recipient));
+        Ok(self.snapshot_with(Box::new(move || ask().unwrap_or_default())))
     }
 }

@@ -9,8 +9,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use little_raft::Position;
-use little_raft::state_machine::Stager;
+use little_raft::raw::{Position, Stager};
 use serde::{Deserialize, Serialize};
 
 use crate::files::database::{Database, Reservation};
@@ -74,7 +73,7 @@ pub struct Snapshot {
     pub inventory: Box<dyn Fn() -> Inventory + Send>,
 }
 
-impl little_raft::Snapshot for Snapshot {
+impl little_raft::raw::Snapshot for Snapshot {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let inventory = (self.inventory)();
         out.write_all(&self.head.to_bytes())?;

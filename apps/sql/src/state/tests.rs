@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use apps_group::Restorable;
-use little_raft::state_machine::LibraryState;
-use little_raft::{Bytes, Entry, Position, StateMachine};
+use little_raft::Context;
+use little_raft::raw::{Bytes, LibraryState, Position, RawStateMachine};
 use rusqlite::Connection;
 use rusqlite::types::Value;
 use tempfile::TempDir;

@@ -1,6 +1,6 @@
 //! Restores that leave the archive unchanged: dry runs, and restores from a read-only store.
 
-use little_raft::Codec;
+use little_raft::cluster::Codec;
 use object_store::PutMode;
 use ring::digest::{SHA256, digest};
 

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use little_raft::StateMachine;
-use little_raft::export::Replay;
+use little_raft::raw::RawStateMachine;
+use little_raft_tools::replay::Replay;
 
 use super::choose::Candidate;
 use crate::bucket::Bucket;
@@ -14,7 +14,7 @@ use crate::snapshot::{Manifest, Parts};
 impl Bucket {
     /// Loads the newest intact snapshot up to `newest`. Each attempt calls `new`.
     /// Also returns the first segment to replay, and the snapshot that was used.
-    pub(super) fn load_intact<M: StateMachine>(
+    pub(super) fn load_intact<M: RawStateMachine>(
         &self,
         mut new: impl FnMut() -> io::Result<M>,
         from: &Candidate,
@@ -35,7 +35,7 @@ impl Bucket {
         Err(corruption.unwrap_or_else(|| ArchiveError::Empty(self.url.to_string())))
     }
 
-    fn load<M: StateMachine>(
+    fn load<M: RawStateMachine>(
         &self,
         machine: M,
         history: HistoryId,

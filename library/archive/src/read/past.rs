@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use little_raft::StateMachine;
-use little_raft::error::RecoverError;
-use little_raft::export::Replay;
-use little_raft::recovery::Restoration;
+use little_raft::raw::RawStateMachine;
+use little_raft_tools::RecoverError;
+use little_raft_tools::replay::Replay;
+use little_raft_tools::restore::Restoration;
 
 use crate::bucket::Bucket;
 use crate::clock::WallClock;
@@ -29,7 +29,7 @@ pub struct Past<M> {
     pub(super) bucket: Bucket,
 }
 
-impl<M: StateMachine> Past<M> {
+impl<M: RawStateMachine> Past<M> {
     /// The state machine.
     pub fn machine(&self) -> &M {
         self.replay.machine()

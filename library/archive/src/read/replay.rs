@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::io;
 
-use little_raft::StateMachine;
-use little_raft::export::Replay;
+use little_raft::raw::RawStateMachine;
 use little_raft::storage::Entry;
+use little_raft_tools::replay::Replay;
 
 use super::choose::{Candidate, Choice};
 use super::{Moment, Past};
@@ -40,7 +40,7 @@ impl Archive {
     /// # Errors
     /// If the archive doesn't have the moment, or it is ambiguous. If the store fails, has another key, or has damaged an object. And
     /// those of the machine and of `new`.
-    pub fn replay<M: StateMachine>(
+    pub fn replay<M: RawStateMachine>(
         &self,
         mut new: impl FnMut() -> io::Result<M>,
         wanted: Moment<M>,
@@ -98,7 +98,7 @@ impl Archive {
 }
 
 /// Applies segments up to the goal, and returns the time at which the last of them ends.
-fn follow<M: StateMachine>(
+fn follow<M: RawStateMachine>(
     replay: &mut Replay<M>,
     mut segments: Segments<'_>,
     goal: &Goal<M>,
@@ -152,7 +152,7 @@ fn gap(history: &Candidate, missing: SegmentName) -> ArchiveError {
     }
 }
 
-impl<M: StateMachine> Goal<M> {
+impl<M: RawStateMachine> Goal<M> {
     /// Returns whether the goal is reached if the chain, which has this end, lacks a segment.
     fn ends_before(&self, missing: SegmentName, end: &End) -> bool {
         matches!(self, Self::End | Self::Revision(..)) && end.name.number < missing.number

@@ -1,6 +1,6 @@
 //! A replay never guesses which history is meant, and never overlooks one.
 
-use little_raft::recovery::Restoration;
+use little_raft_tools::restore::Restoration;
 use object_store::ObjectStoreExt;
 use tempfile::TempDir;
 

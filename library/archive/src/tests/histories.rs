@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use little_raft::recovery::Restoration;
+use little_raft_tools::restore::Restoration;
 
 use super::*;
 use crate::HistoryId;
@@ -40,7 +40,10 @@ fn one_moment_is_restored_twice_and_all_three_groups_archive_on() {
             &List::default(),
         );
         let member = Member::start(alone().data_dir(dir), &archive, QUICK).flushed();
-        assert_eq!(restored.expect("it is made").0, member.replica.cluster_id());
+        assert_eq!(
+            restored.expect("it is made").0,
+            member.replica.status().cluster_id
+        );
         member.archive(name);
         let commands: Vec<Bytes> = member.list().0.into_iter().map(|it| it.1).collect();
         assert_eq!(commands, ["good", name]);
@@ -93,7 +96,7 @@ fn the_other_members_are_restored_by_the_history_of_the_first() {
         let builder = Replica::builder(id)
             .members(members)
             .cluster(hub.link(id))
-            .timeout(TIMEOUT);
+            .options(|it| it.timeout = TIMEOUT);
         Member::start(
             builder.data_dir(dir.path().join(id.to_string())),
             &archive,
@@ -128,22 +131,22 @@ fn a_wiped_group_with_the_same_cluster_id_opens_a_history_of_its_own() {
     old.archive("old");
     let (list, cluster, last) = (
         old.list(),
-        old.replica.cluster_id(),
+        old.replica.status().cluster_id,
         old.replica.status().last,
     );
     old.stop();
     // Its log can't show that it is another group.
     let new = alone()
         .storage(MemoryStorage::new())
-        .start(List::default())
+        .start(List::default)
         .expect("it starts");
     until("it to be ahead", || {
-        new.propose("new").wait().is_ok() && new.status().applied > last
+        new.propose("new".into()).wait().is_ok() && new.status().applied > last
     });
     cut_log(&new);
     let new = Member::of(new, &archive, QUICK).flushed();
 
-    assert_eq!(new.replica.cluster_id(), cluster);
+    assert_eq!(new.replica.status().cluster_id, cluster);
     let found: Vec<List> = histories(&archive)
         .into_iter()
         .map(|it| newest_of(&archive, it))

@@ -15,9 +15,11 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use bytes::Bytes;
-use little_raft::builtin::{MemoryCluster, MemoryStorage};
-use little_raft::{Builder, Codec, Entry, Replica, StateMachine};
+use little_raft::cluster::{Codec, MemoryCluster};
+use little_raft::internals::to_unix_nanos;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::storage::MemoryStorage;
+use little_raft::{Builder, Context, Replica};
 
 use self::store::FaultyStore;
 use crate::time::moment;
@@ -37,17 +39,24 @@ const LAZY: Settings = Settings {
 /// A command that does not raise the revision.
 const SETTING: &str = "setting";
 
+/// A command that raises the revision by two.
+const DOUBLE: &str = "double";
+
 /// All commands, each with its time.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct List(Vec<(u64, Bytes)>);
 
-impl StateMachine for List {
+impl RawStateMachine for List {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: Entry<'_>) -> u64 {
-        self.0.push((entry.time, entry.command.clone()));
-        entry.time
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
+        self.0.push((to_unix_nanos(context.time), command));
+        Ok(to_unix_nanos(context.time))
     }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
@@ -64,7 +73,8 @@ impl StateMachine for List {
 
 impl List {
     fn revision(&self) -> u64 {
-        self.0.iter().filter(|it| it.1 != SETTING).count() as u64
+        let writes = self.0.iter().filter(|it| it.1 != SETTING);
+        writes.map(|it| 1 + u64::from(it.1 == DOUBLE)).sum()
     }
 
     fn at(&self, time: SystemTime) -> Self {
@@ -81,7 +91,9 @@ struct Member {
 
 /// Describes a group of one, without saying where its data is.
 fn alone() -> Builder<List> {
-    let builder = Replica::builder(1).members([(1, "")]).timeout(TIMEOUT);
+    let builder = Replica::builder(1)
+        .members([(1, "")])
+        .options(|it| it.timeout = TIMEOUT);
     builder.cluster(MemoryCluster::new().link(1))
 }
 
@@ -92,7 +104,7 @@ impl Member {
     }
 
     fn start(builder: Builder<List>, archive: &Archive, settings: Settings) -> Self {
-        let replica = builder.start(List::default()).expect("it starts");
+        let replica = builder.start(List::default).expect("it starts");
         Self::of(replica, archive, settings)
     }
 
@@ -104,7 +116,7 @@ impl Member {
 
     /// Returns the time of the command.
     fn write(&self, command: &str) -> SystemTime {
-        let proposed = self.replica.propose(command.to_owned());
+        let proposed = self.replica.propose(command.to_owned().into());
         moment(proposed.wait().expect("no store holds a write up"))
     }
 
@@ -163,7 +175,10 @@ fn segments(archive: &Archive) -> Vec<String> {
 fn cut_log(replica: &Replica<List>) {
     let last = replica.status().applied + 1;
     until("the log to be cut", || {
-        replica.propose("filler").wait().expect("it is applied");
+        replica
+            .propose("filler".into())
+            .wait()
+            .expect("it is applied");
         replica.take_snapshot().wait().expect("it is taken");
         replica.export_entries(last, 0).wait().is_err()
     });

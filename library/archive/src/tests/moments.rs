@@ -6,6 +6,7 @@ use little_raft::status::State;
 
 use super::*;
 use crate::Key;
+use crate::time::cluster_time;
 
 #[test]
 fn each_moment_and_each_revision_comes_back_also_across_leaders_and_snapshots() {
@@ -17,7 +18,7 @@ fn each_moment_and_each_revision_comes_back_also_across_leaders_and_snapshots() 
     let three = [1, 2, 3].map(|id| {
         let builder = Replica::builder(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
-            .timeout(TIMEOUT);
+            .options(|it| it.timeout = TIMEOUT);
         Member::start(
             builder.cluster(hub.link(id)).storage(MemoryStorage::new()),
             &archive,
@@ -82,10 +83,7 @@ fn a_moment_that_the_archive_lacks_is_refused() {
     let (now, hour) = (member.archive("one"), Duration::from_secs(3_600));
     assert!(refusal(Moment::At(now - hour)).contains("is before its first one"));
     assert!(refusal(Moment::At(now + hour)).contains("is after its newest one"));
-    let two = member
-        .replica
-        .propose_together(["two", "three"], Default::default());
-    two.wait().expect("they are applied");
+    member.write(DOUBLE);
     member.flush();
     assert!(refusal(Moment::Revision(2, List::revision)).contains("past it"));
     assert!(refusal(Moment::Revision(4, List::revision)).contains("no history has this revision"));
@@ -96,7 +94,7 @@ fn the_archive_follows_by_itself_and_says_that_an_idle_group_did_nothing() {
     let (_, archive) = archive();
     let member = Member::alone(&archive);
     member.write("one");
-    let later = moment(member.replica.time()) + QUICK.max_lag * 10;
+    let later = moment(cluster_time(&member.replica)) + QUICK.max_lag * 10;
     until("the later moment", || {
         replay(&archive, Moment::At(later)).is_ok_and(|it| it.revision() == 1)
     });

@@ -1,6 +1,6 @@
 //! Restores from a store that fails, is read-only, or has corrupted objects.
 
-use little_raft::recovery::Restoration;
+use little_raft_tools::restore::Restoration;
 use object_store::ObjectStoreExt;
 
 use super::store::Fault;

@@ -118,7 +118,10 @@ fn pruning_keeps_the_last_clock_sample_before_the_oldest_segment() {
     let (_, archive) = archive();
     let Member { replica, archiver } = start(&archive, QUICK);
     drop(archiver);
-    let (history, now) = (archive.contents().unwrap().0[0].id, replica.time());
+    let (history, now) = (
+        archive.contents().unwrap().0[0].id,
+        crate::time::cluster_time(&replica),
+    );
     let samples = [now - 2, now - 1, now * 2].map(crate::clock::Sample::in_sync);
     let put = |at: usize| archive.bucket.put(&samples[at].path(history), &[]).unwrap();
     put(0);

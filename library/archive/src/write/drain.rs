@@ -6,7 +6,7 @@
 use std::thread;
 use std::time::Duration;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::Job;
 use super::writer::Writer;
@@ -15,13 +15,13 @@ use crate::error::Result;
 /// The longest pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-impl<M: StateMachine> Job<M> {
+impl<M: RawStateMachine> Job<M> {
     /// Retries until the applied entries are archived, or until the task is cancelled.
     pub(super) fn drain(&self) {
         let applied = self.replica.status().applied;
         while !self.progress.has(0, applied)
             && !self.bucket.cancel.is_cancelled()
-            && self.replica.stopped().is_none()
+            && self.replica.status().stopped.is_none()
         {
             match self.try_drain(applied) {
                 Ok(()) => return,

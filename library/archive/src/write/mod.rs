@@ -15,8 +15,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use little_raft::Replica;
+use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft::{Replica, StateMachine};
 use tokio_util::sync::CancellationToken;
 
 use self::backoff::Backoff;
@@ -29,6 +30,7 @@ use crate::Archive;
 use crate::bucket::Bucket;
 use crate::clock::Sample;
 use crate::error::{ArchiveError, Result};
+use crate::time::cluster_time;
 
 /// How long a stopping archiver waits for a quorum, which may have stopped already.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,7 +64,7 @@ impl Default for Settings {
 }
 
 /// Writes the archive whenever its replica leads. Each replica of a group needs one. It ends when it is dropped.
-pub struct Archiver<M: StateMachine> {
+pub struct Archiver<M: RawStateMachine> {
     replica: Replica<M>,
     progress: Arc<Progress>,
     task: Task<()>,
@@ -72,7 +74,7 @@ pub struct Archiver<M: StateMachine> {
 }
 
 /// All that a writer works with.
-struct Job<M: StateMachine> {
+struct Job<M: RawStateMachine> {
     bucket: Bucket,
     replica: Replica<M>,
     settings: Settings,
@@ -90,7 +92,7 @@ impl Archive {
     ///
     /// # Errors
     /// If no thread can be started.
-    pub fn write<M: StateMachine>(
+    pub fn write<M: RawStateMachine>(
         &self,
         replica: &Replica<M>,
         settings: Settings,
@@ -103,7 +105,7 @@ impl Archive {
     ///
     /// # Errors
     /// If no thread can be started.
-    pub fn write_with_revisions<M: StateMachine>(
+    pub fn write_with_revisions<M: RawStateMachine>(
         &self,
         replica: &Replica<M>,
         settings: Settings,
@@ -140,10 +142,10 @@ impl Archive {
     }
 }
 
-impl<M: StateMachine> Archiver<M> {
+impl<M: RawStateMachine> Archiver<M> {
     /// Returns how the archive is doing, as far as this replica knows.
     pub fn status(&self) -> Status {
-        let Sample { cluster, wall } = Sample::read(|| self.replica.time(), self.wall);
+        let Sample { cluster, wall } = Sample::read(|| cluster_time(&self.replica), self.wall);
         Status {
             clock_offset: Duration::from_nanos(wall.abs_diff(cluster)),
             ..self.progress.status()
@@ -152,7 +154,7 @@ impl<M: StateMachine> Archiver<M> {
 
     /// Waits until all that was acknowledged so far can be restored. Returns `false` after `timeout`, or if this replica doesn't lead.
     pub fn flush(&self, timeout: Duration) -> bool {
-        let (now, begun) = (self.replica.time(), Instant::now());
+        let (now, begun) = (cluster_time(&self.replica), Instant::now());
         let applied = self.replica.status().applied;
         self.progress.want(now);
         while !self.progress.has(now, applied) {
@@ -189,7 +191,7 @@ impl<M: StateMachine> Archiver<M> {
     }
 }
 
-impl<M: StateMachine> Job<M> {
+impl<M: RawStateMachine> Job<M> {
     fn run(&self) {
         let mut has_led = false;
         while self.is_running() {
@@ -221,7 +223,7 @@ impl<M: StateMachine> Job<M> {
         let mut writer = None;
         let mut backoff = Backoff::for_writer(self.settings.max_lag);
         while self.is_writing() {
-            self.progress.leads(self.replica.time());
+            self.progress.leads(cluster_time(&self.replica));
             let wanted = self.progress.wanted();
             if let Err(error) = self.write(&mut writer, &mut backoff) {
                 self.progress.failed(&error);
@@ -285,7 +287,7 @@ impl<M: StateMachine> Job<M> {
 
     /// Waits for a read barrier. A stop ends the wait, because there may be no quorum.
     fn barrier(&self) -> Result<()> {
-        let barrier = self.replica.read_barrier();
+        let barrier = self.replica.read(|_| ());
         let passed =
             (self.bucket).wait(self.stopping.clone().run_until_cancelled_owned(barrier))?;
         Ok(passed.ok_or(ArchiveError::Interrupted("the archiver stops"))??)
@@ -309,7 +311,7 @@ impl<M: StateMachine> Job<M> {
     }
 }
 
-fn leads<M: StateMachine>(replica: &Replica<M>) -> bool {
+fn leads<M: RawStateMachine>(replica: &Replica<M>) -> bool {
     let status = replica.status();
     status.state == State::Leader && status.stopped.is_none()
 }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use little_raft::{Replica, StateMachine};
+use little_raft::Replica;
+use little_raft::raw::RawStateMachine;
 
 use super::Job;
 use super::backoff::Backoff;
@@ -19,6 +20,7 @@ use crate::catalog::parsed;
 use crate::error::Result;
 use crate::names::{HistoryId, SegmentName};
 use crate::segment::End;
+use crate::time::cluster_time;
 use crate::time::{Utc, moment};
 
 /// Even an idle follower reads the store this often, to detect expired credentials.
@@ -26,7 +28,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The longest backoff between two searches for the cluster's history, in check intervals.
 const SEARCH_BACKOFF_MAX: u32 = 12;
 
-pub(super) struct Monitor<M: StateMachine> {
+pub(super) struct Monitor<M: RawStateMachine> {
     bucket: Bucket,
     replica: Replica<M>,
     progress: Arc<Progress>,
@@ -38,7 +40,7 @@ pub(super) struct Monitor<M: StateMachine> {
     backoff: Backoff,
 }
 
-impl<M: StateMachine> Monitor<M> {
+impl<M: RawStateMachine> Monitor<M> {
     pub fn start(job: &Job<M>) -> io::Result<Task<()>> {
         let (replica, progress) = (job.replica.clone(), job.progress.clone());
         let interval = job.lags(PATIENCE).max(Duration::from_millis(50));
@@ -59,7 +61,7 @@ impl<M: StateMachine> Monitor<M> {
     fn run(mut self) {
         let (mut warned, mut first_missed) = (None::<Instant>, None);
         loop {
-            let (applied, time) = (self.replica.status().applied, self.replica.time());
+            let (applied, time) = (self.replica.status().applied, cluster_time(&self.replica));
             if !self.sleep() {
                 return;
             }
@@ -145,7 +147,10 @@ impl<M: StateMachine> Monitor<M> {
     /// Finds the history that this cluster wrote last. An earlier cluster may have had the same id,
     /// but not the same data directories.
     fn search(&mut self) -> Result<()> {
-        let (members, cluster) = (self.replica.members(), self.replica.cluster_id());
+        let (members, cluster) = (
+            self.replica.status().members,
+            self.replica.status().cluster_id,
+        );
         let is_related = |end: &End| {
             let mut directories = members.iter().filter_map(|it| it.directory_id);
             directories.any(|it| end.directories.contains(&it))

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use little_raft::export::ExportError;
+use little_raft::error::ReadError;
+use little_raft::raw::{Position, RawStateMachine};
 use little_raft::storage::Entry;
-use little_raft::{Position, StateMachine};
 
 use super::Job;
 use crate::clock::Sample;
@@ -12,13 +12,14 @@ use crate::error::{ArchiveError, Result};
 use crate::history::History;
 use crate::names::SegmentName;
 use crate::segment::{End, Segment};
+use crate::time::cluster_time;
 use crate::time::length;
 
 /// The idle interval as a multiple of the maximum lag, and its limit unless the lag is even longer.
 const IDLE: u32 = 10;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
-impl<M: StateMachine> Job<M> {
+impl<M: RawStateMachine> Job<M> {
     /// An idle cluster writes an empty segment after this time, as proof that it is running and
     /// nothing has happened. Restores may have to wait for that segment.
     pub(super) fn idle_interval(&self) -> Duration {
@@ -36,7 +37,7 @@ impl<M: StateMachine> Job<M> {
         match self.bucket.create(&history.path(), history)? {
             true => Err(ArchiveError::Unconditional(self.bucket.url.to_string())),
             false => {
-                let clock = Sample::in_sync(self.replica.time());
+                let clock = Sample::in_sync(cluster_time(&self.replica));
                 self.mark_gap(history, SegmentName::BEGIN, clock)
             }
         }
@@ -49,13 +50,13 @@ impl<M: StateMachine> Job<M> {
         name: SegmentName,
         clock: Sample,
     ) -> Result<End> {
-        let now = self.replica.time();
+        let now = cluster_time(&self.replica);
         self.barrier()?;
         let status = self.replica.status();
         let index = status.applied.min(status.durable);
         let last = match self.entries(index, 0) {
             // The log begins right behind that entry. No later writer will find the entry either.
-            Err(ArchiveError::Export(ExportError::Compacted(_))) => {
+            Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
                 Some((Position::new(index, status.term), 0))
             }
             entries => entries?.first().map(|it| (it.position, it.time)),

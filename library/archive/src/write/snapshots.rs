@@ -3,7 +3,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::Job;
 use super::prune::prune;
@@ -13,6 +13,7 @@ use crate::history::History;
 use crate::names::{HistoryId, SegmentName, SnapshotName};
 use crate::segment::End;
 use crate::snapshot::{Manifest, Parts};
+use crate::time::cluster_time;
 use crate::time::length;
 
 /// A snapshot that has failed is tried again after so many times the greatest lag. Each further failure doubles that, up to the second number.
@@ -45,7 +46,7 @@ impl Snapshots {
     }
 
     /// Begins the next snapshot if it is due, and notices the end of its upload.
-    pub fn advance<M: StateMachine>(&mut self, job: &Job<M>, history: HistoryId, end: &End) {
+    pub fn advance<M: RawStateMachine>(&mut self, job: &Job<M>, history: HistoryId, end: &End) {
         let is_due = self.is_due(job);
         let next = match &mut self.next {
             Next::NotBegun if is_due => job.upload(history, end.next()),
@@ -68,8 +69,8 @@ impl Snapshots {
         });
     }
 
-    fn is_due<M: StateMachine>(&self, job: &Job<M>) -> bool {
-        let age = |it: SnapshotName| job.replica.time().saturating_sub(it.time);
+    fn is_due<M: RawStateMachine>(&self, job: &Job<M>) -> bool {
+        let age = |it: SnapshotName| cluster_time(&job.replica).saturating_sub(it.time);
         let is_old = self
             .newest
             .is_none_or(|it| age(it) >= length(job.settings.snapshot_interval));
@@ -77,7 +78,7 @@ impl Snapshots {
     }
 
     /// Writes the manifest of the uploaded snapshot, once the chain has reached its time.
-    pub fn publish<M: StateMachine>(
+    pub fn publish<M: RawStateMachine>(
         &mut self,
         job: &Job<M>,
         history: HistoryId,
@@ -97,7 +98,7 @@ impl Snapshots {
     }
 
     /// Removes old objects after each snapshot, and when a writer begins. So a shorter retention makes room in a store that is full.
-    pub fn prune<M: StateMachine>(&mut self, job: &Job<M>, history: &History) -> Result<()> {
+    pub fn prune<M: RawStateMachine>(&mut self, job: &Job<M>, history: &History) -> Result<()> {
         let is_due = |newest: &SnapshotName| {
             let pruned = self.pruned.as_mut();
             pruned.is_none_or(|(after, task)| after != newest && task.result().is_some())
@@ -117,14 +118,14 @@ impl Snapshots {
     }
 }
 
-impl<M: StateMachine> Job<M> {
+impl<M: RawStateMachine> Job<M> {
     /// Begins to store a snapshot. A replay goes on from it with the segment `first`.
     fn upload(&self, history: HistoryId, first: SegmentName) -> io::Result<Next> {
         let exported = self.bucket.wait(self.replica.export_snapshot());
         let snapshot = exported
             .map_err(io::Error::other)?
             .map_err(io::Error::other)?;
-        let (position, begun) = (snapshot.position, self.replica.time());
+        let (position, begun) = (snapshot.position, cluster_time(&self.replica));
         let upload = move |bucket| {
             let parts = Parts::new(bucket, history, begun).upload(snapshot)?;
             Ok(Manifest {
@@ -141,7 +142,7 @@ impl<M: StateMachine> Job<M> {
     fn uploaded(&self, manifest: Manifest) -> Result<Next> {
         let name = SnapshotName {
             revision: self.read_revision()?,
-            time: self.replica.time(),
+            time: cluster_time(&self.replica),
             segment: manifest.first.number,
         };
         Ok(Next::Uploaded(

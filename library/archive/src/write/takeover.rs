@@ -3,8 +3,8 @@
 //! The cluster's id doesn't suffice for that. A group whose directories were all wiped has the same id as before, and so has a copy of a whole
 //! group. In doubt the writer opens a new history: that costs only a snapshot.
 
-use little_raft::StateMachine;
-use little_raft::export::ExportError;
+use little_raft::error::ReadError;
+use little_raft::raw::RawStateMachine;
 
 use super::Job;
 use crate::error::{ArchiveError, Result};
@@ -21,10 +21,10 @@ enum Kinship {
     Other,
 }
 
-impl<M: StateMachine> Job<M> {
+impl<M: RawStateMachine> Job<M> {
     /// Returns the history to go on with, and its end if it has one.
     pub(super) fn find_history(&self) -> Result<(History, Option<End>)> {
-        let (histories, cluster) = (self.bucket.histories()?, self.replica.cluster_id());
+        let (histories, cluster) = (self.bucket.histories()?, self.replica.status().cluster_id);
         let mut perhaps = None;
         for history in histories.iter().rev().filter(|it| it.cluster == cluster) {
             let end = self.bucket.end(history.id)?;
@@ -44,7 +44,7 @@ impl<M: StateMachine> Job<M> {
 
     /// Returns the newest history that provably ends with an applied entry. This needs no quorum.
     pub(super) fn find_continuable(&self) -> Result<Option<(History, End)>> {
-        let (histories, cluster) = (self.bucket.histories()?, self.replica.cluster_id());
+        let (histories, cluster) = (self.bucket.histories()?, self.replica.status().cluster_id);
         for history in histories
             .into_iter()
             .rev()
@@ -70,7 +70,7 @@ impl<M: StateMachine> Job<M> {
             return Ok(Kinship::Other);
         }
         match self.entries(position.index, 0) {
-            Err(ArchiveError::Export(ExportError::Compacted(_))) => Ok(Kinship::Unknown),
+            Err(ArchiveError::Read(ReadError::Compacted { .. })) => Ok(Kinship::Unknown),
             entries => match entries?.first() {
                 Some(own) if (own.position, own.time) == (position, time) => Ok(Kinship::Same),
                 Some(_) => Ok(Kinship::Other),
@@ -93,7 +93,7 @@ impl<M: StateMachine> Job<M> {
 
     fn open_history(&self, others: &[History]) -> Result<History> {
         let history = History {
-            cluster: self.replica.cluster_id(),
+            cluster: self.replica.status().cluster_id,
             ..History::after(others)?
         };
         if !self.bucket.create(&history.path(), &history)? {
@@ -111,7 +111,7 @@ impl<M: StateMachine> Job<M> {
 
     /// Returns the ids of the members' data directories.
     pub(super) fn directories(&self) -> Result<Vec<u64>> {
-        let members = self.replica.members();
+        let members = self.replica.status().members;
         let ids: Vec<u64> = members.iter().filter_map(|it| it.directory_id).collect();
         match ids.is_empty() {
             true => Err(ArchiveError::Interrupted("the group has only just begun")),

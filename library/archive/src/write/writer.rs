@@ -6,8 +6,8 @@
 use std::thread;
 use std::time::Instant;
 
-use little_raft::StateMachine;
-use little_raft::export::ExportError;
+use little_raft::error::ReadError;
+use little_raft::raw::RawStateMachine;
 
 use super::snapshots::Snapshots;
 use super::{Job, LOOK};
@@ -15,6 +15,7 @@ use crate::clock::{Recorder, Sample};
 use crate::error::{ArchiveError, Result};
 use crate::history::History;
 use crate::segment::{End, Segment};
+use crate::time::cluster_time;
 use crate::time::{Utc, length, moment};
 
 /// The most bytes of entries in a segment, unless one entry has more.
@@ -22,7 +23,7 @@ const SEGMENT_BYTES_MAX: usize = 4 << 20;
 /// A writer looks after so many times the greatest lag whether its history is still there.
 const CHECK: u32 = 10;
 
-pub(super) struct Writer<'a, M: StateMachine> {
+pub(super) struct Writer<'a, M: RawStateMachine> {
     job: &'a Job<M>,
     history: History,
     end: End,
@@ -31,7 +32,7 @@ pub(super) struct Writer<'a, M: StateMachine> {
     checked: Instant,
 }
 
-impl<'a, M: StateMachine> Writer<'a, M> {
+impl<'a, M: RawStateMachine> Writer<'a, M> {
     /// Goes on from what the store has. If this replica's `former` writer has failed in the same run, its upload goes on. Otherwise a
     /// store that fails now and then would never get a large snapshot.
     pub fn take_over(job: &'a Job<M>, former: &mut Option<Self>) -> Result<Self> {
@@ -77,7 +78,7 @@ impl<'a, M: StateMachine> Writer<'a, M> {
 
     /// Does what is due. Returns whether the chain has caught up.
     pub fn step(&mut self) -> Result<bool> {
-        let (job, now, begun) = (self.job, self.job.replica.time(), Instant::now());
+        let (job, now, begun) = (self.job, cluster_time(&self.job.replica), Instant::now());
         self.record_clock()?;
         self.snapshots.prune(job, &self.history)?;
         self.snapshots.advance(job, self.history.id, &self.end);
@@ -92,7 +93,7 @@ impl<'a, M: StateMachine> Writer<'a, M> {
 
     /// Archives the offset between the wall clock and cluster time if it has changed.
     pub fn record_clock(&mut self) -> Result<()> {
-        let now = Sample::read(|| self.job.replica.time(), self.job.wall);
+        let now = Sample::read(|| cluster_time(&self.job.replica), self.job.wall);
         for sample in self.clock.observe(now).into_iter().flatten() {
             self.job.bucket.put(&sample.path(self.history.id), &[])?;
         }
@@ -116,7 +117,7 @@ impl<'a, M: StateMachine> Writer<'a, M> {
     fn append(&mut self) -> Result<bool> {
         self.check()?;
         // After the barrier, all is applied here that was acknowledged before `now`.
-        let now = self.job.replica.time();
+        let now = cluster_time(&self.job.replica);
         self.job.barrier()?;
         self.append_applied(now)
     }
@@ -126,7 +127,7 @@ impl<'a, M: StateMachine> Writer<'a, M> {
         let job = self.job;
         let applied = job.replica.status().applied;
         let entries = match job.entries(self.end.last.0.index + 1, SEGMENT_BYTES_MAX) {
-            Err(ArchiveError::Export(ExportError::Compacted(_))) => {
+            Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
                 return self.skip().map(|()| false);
             }
             entries => entries?,

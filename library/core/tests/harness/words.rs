@@ -132,7 +132,7 @@ pub fn payload(payload: &[u8]) -> String {
 pub fn applied(entry: &Entry) -> Option<String> {
     let index = entry.position.index;
     match entry.kind {
-        EntryKind::Command | EntryKind::Commands | EntryKind::Session => {
+        EntryKind::Command | EntryKind::Session => {
             Some(format!("apply {index} {}", payload(&entry.payload)))
         }
         EntryKind::Noop | EntryKind::Digest | EntryKind::Wake | EntryKind::Skip => None,

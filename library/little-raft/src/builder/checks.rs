@@ -1,14 +1,15 @@
 //! The checks of a description, before anything is opened.
 
 use little_raft_core::{Member, ReplicaId};
+use little_raft_engine::raw::Kind;
 
 use super::Builder;
-use crate::error::StartError;
-use crate::identity::meaning;
 use crate::members::is_host_and_port;
-use crate::state_machine::StateMachine;
+use little_raft_engine::error::StartError;
+use little_raft_engine::identity::meaning;
+use little_raft_engine::raw::RawStateMachine;
 
-impl<M: StateMachine> Builder<M> {
+impl<M: RawStateMachine> Builder<M> {
     /// Completes the description, or says what is wrong with it.
     pub(super) fn check(&mut self) -> Result<(), StartError> {
         if self.join_at.is_some() {
@@ -56,7 +57,7 @@ impl<M: StateMachine> Builder<M> {
     }
 
     fn check_witnesses(&mut self) -> Result<(), StartError> {
-        for &id in &self.witnesses {
+        for &id in &self.bootstrap.witnesses {
             let named = self.members.iter_mut().find(|member| member.id == id);
             named.ok_or(StartError::NotAMember { id })?.witness = true;
         }
@@ -64,7 +65,7 @@ impl<M: StateMachine> Builder<M> {
             return Err(StartError::NobodyToLead);
         }
         let id = self.id;
-        match (self.witnesses.contains(&id), M::is_witness()) {
+        match (self.bootstrap.witnesses.contains(&id), M::Kind::IS_WITNESS) {
             (true, false) => Err(StartError::IsWitness { id }),
             (false, true) => Err(StartError::NoWitness { id }),
             _ => Ok(()),

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use little_raft_core::{Identity, ReplicaId};
 
 use super::Builder;
-use crate::cluster::Cluster;
-use crate::error::StartError;
-use crate::state_machine::StateMachine;
+use crate::transport::Cluster;
+use little_raft_engine::error::StartError;
+use little_raft_engine::raw::RawStateMachine;
 
-impl<M: StateMachine> Builder<M> {
+impl<M: RawStateMachine> Builder<M> {
     /// Returns the cluster, which has not started yet.
     pub(super) fn take_cluster(
         &mut self,

@@ -6,13 +6,13 @@ use little_raft_core::Member;
 
 use super::Builder;
 use crate::clock;
-use crate::engine::Opening;
-use crate::error::StartError;
 use crate::heal::mark::{Mark, now};
 use crate::heal::{HealError, Healing};
-use crate::identity::random;
-use crate::state_machine::StateMachine;
-use crate::storage::{Bootstrap, Storage};
+use crate::random::random;
+use little_raft_engine::Opening;
+use little_raft_engine::error::StartError;
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::storage::{Bootstrap, Storage};
 
 /// An initial member that must not begin without the others waits this long for them: a hundred years.
 pub(super) const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
@@ -20,7 +20,7 @@ pub(super) const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 
 /// A storage that is open, the identity that was asked of it, and the mark as it is to be now.
 pub(super) type Open = (Opening, Bootstrap, Option<Mark>);
 
-impl<M: StateMachine> Builder<M> {
+impl<M: RawStateMachine> Builder<M> {
     /// Whether a member that has lost data becomes whole again by itself; default: yes. See [`heal`](crate::heal).
     ///
     /// With a storage or a cluster of your own, an empty member heals. A damaged one needs the built-in ones.
@@ -33,13 +33,6 @@ impl<M: StateMachine> Builder<M> {
     pub fn healing(mut self, healing: Healing) -> Self {
         self.data_dir = Some(healing.log_dir.clone());
         self.healing = Some(healing);
-        self
-    }
-
-    /// Lets an empty initial member wait for all the others, and not only for ten seconds, before it helps to begin a new group. Use it
-    /// where a member can lose its whole disk, and the mark beside its data directory with it.
-    pub fn wait_for_all_initial_members(mut self) -> Self {
-        self.waits_for_all = true;
         self
     }
 
@@ -80,7 +73,7 @@ impl<M: StateMachine> Builder<M> {
         let mark = self.healing.as_ref().map(Healing::former_mark);
         let mut mark = mark.transpose()?.flatten();
         // Rule 13: an empty former member begins a new group only together with all others. Any of them may have the data.
-        self.waits_for_all |= mark.is_some();
+        self.bootstrap.wait_for_all |= mark.is_some();
         let (cluster, initial_members) = match &mut mark {
             Some(mark) => self.cluster_of_former_member(storage, mark)?,
             None => self.described_cluster(storage)?,
@@ -135,7 +128,7 @@ impl<M: StateMachine> Builder<M> {
 }
 
 #[cfg(all(feature = "wal", feature = "net"))]
-impl<M: StateMachine> Builder<M> {
+impl<M: RawStateMachine> Builder<M> {
     /// Returns whether the state that this error is about has come from another member.
     fn fetch_state(&mut self, machine: &M, error: &StartError) -> Result<bool, StartError> {
         let (Some(healing), StartError::Damaged(text)) = (self.repairing().cloned(), error) else {
@@ -152,7 +145,7 @@ impl<M: StateMachine> Builder<M> {
         {
             return Ok(false);
         }
-        let mut missing = crate::engine::MissingState::open(storage, &bootstrap)?;
+        let mut missing = little_raft_engine::MissingState::open(storage, &bootstrap)?;
         missing.snapshots = crate::runtime::staging::staged(missing.snapshots, machine);
         let damage = crate::heal::Damage::State(text.clone());
         Ok(self.has_healed(healing.fetch_state(mark, &missing, &damage)))
@@ -185,7 +178,7 @@ impl<M: StateMachine> Builder<M> {
 }
 
 #[cfg(not(all(feature = "wal", feature = "net")))]
-impl<M: StateMachine> Builder<M> {
+impl<M: RawStateMachine> Builder<M> {
     fn fetch_state(&self, _: &M, _: &StartError) -> Result<bool, StartError> {
         Ok(false)
     }

@@ -1,15 +1,16 @@
 //! The first start of a replica that joins a running group.
 
 #[cfg(feature = "net")]
+use little_raft_engine::raw::Kind;
 use std::{io, time::Duration};
 
 #[cfg(feature = "net")]
 use little_raft_net::{JoinError, Newcomer, Options, Tcp};
 
 use super::Builder;
-use crate::error::StartError;
-use crate::state_machine::StateMachine;
-use crate::storage::Storage;
+use little_raft_engine::error::StartError;
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::storage::Storage;
 
 /// How long a member of a group to join has to say which cluster it is.
 #[cfg(feature = "net")]
@@ -18,13 +19,13 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 #[cfg(feature = "net")]
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-impl<M: StateMachine> Builder<M> {
+impl<M: RawStateMachine> Builder<M> {
     /// Returns the cluster that this replica belongs to from now on. Later starts find it in the storage.
     pub(super) fn cluster_to_join(&self, storage: &dyn Storage) -> Result<u64, StartError> {
         if let Some(identity) = storage.identity()? {
             return Ok(identity.cluster);
         }
-        match (&self.join_at, self.cluster_id) {
+        match (&self.join_at, self.bootstrap.cluster_id) {
             (Some(member), _) => self.ask_to_join(member),
             (None, Some(id)) => Ok(id),
             (None, None) => self.ask_for_cluster(),
@@ -36,7 +37,7 @@ impl<M: StateMachine> Builder<M> {
     fn ask_to_join(&self, at: &str) -> Result<u64, StartError> {
         let tls = self.tls.as_ref();
         let unanswered = |error| StartError::NobodyToJoin(format!("{at}: {error}"));
-        if let Some(wanted) = self.cluster_id {
+        if let Some(wanted) = self.bootstrap.cluster_id {
             let found = little_raft_net::ask(at, ASK_TIMEOUT, tls).map_err(unanswered)?;
             if found.cluster != wanted {
                 let found = found.cluster;
@@ -49,7 +50,7 @@ impl<M: StateMachine> Builder<M> {
         let newcomer = Newcomer {
             replica: self.id,
             address: self.members[0].address.clone(),
-            witness: M::is_witness(),
+            witness: M::Kind::IS_WITNESS,
         };
         // A replica that can't listen must not become a member.
         let listen = self.listen.first().unwrap_or(&newcomer.address);

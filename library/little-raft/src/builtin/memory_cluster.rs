@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use little_raft_core::{Message, ReplicaId};
 
-use crate::cluster::{Cluster, Inbox};
+use crate::transport::{Cluster, Inbox};
 
 /// Connects replicas of one process: each message goes straight into the receiver's inbox.
 ///
 /// ```
-/// # use little_raft::builtin::MemoryCluster;
+/// # use little_raft::cluster::MemoryCluster;
 /// let hub = MemoryCluster::new();
 /// let first = hub.link(1); // for `Builder::cluster`
 /// hub.cut(1, 2);
@@ -44,7 +44,7 @@ impl MemoryCluster {
     }
 
     /// The [`Cluster`] of the replica called `id`.
-    pub fn link(&self, id: impl Into<ReplicaId>) -> MemoryLink {
+    pub fn link<I: Into<ReplicaId>>(&self, id: I) -> impl Cluster + use<I> {
         MemoryLink {
             hub: self.clone(),
             id: id.into(),
@@ -89,7 +89,7 @@ impl MemoryCluster {
 }
 
 /// One replica's end of a [`MemoryCluster`].
-pub struct MemoryLink {
+struct MemoryLink {
     hub: MemoryCluster,
     id: ReplicaId,
     /// The replicas that this link reaches, as of `version` of the hub.

@@ -1,7 +1,6 @@
-//! The parts that come with the library, fitted to its traits: a log in files, TCP, and both in memory.
+//! The built-in storage and transports.
 
 mod memory_cluster;
-mod memory_storage;
 #[cfg(feature = "net")]
 mod tcp;
 #[cfg(feature = "wal")]
@@ -9,14 +8,12 @@ mod upkeep;
 #[cfg(feature = "wal")]
 mod wal;
 
-#[cfg(feature = "tls")]
-pub use little_raft_net::Certificates;
+pub use memory_cluster::MemoryCluster;
 #[cfg(feature = "net")]
-pub use little_raft_net::Tls;
-
-pub use memory_cluster::{MemoryCluster, MemoryLink};
-pub use memory_storage::MemoryStorage;
-#[cfg(feature = "net")]
-pub use tcp::{TcpCluster, who_listens};
+pub use tcp::TcpCluster;
+#[cfg(all(feature = "net", feature = "internals"))]
+pub use tcp::who_listens;
 #[cfg(feature = "wal")]
 pub use wal::WalStorage;
+#[cfg(all(feature = "wal", feature = "net"))]
+pub use wal::open_failed;

@@ -12,9 +12,9 @@ use little_raft_net::{
     Handler, Hello, Listener, Newcomer, Options, Reason, Refusal, Side, Tcp, Tls,
 };
 
-use crate::cluster::{Cluster, Inbox};
-use crate::error::StartError;
 use crate::members::is_host_and_port;
+use crate::transport::{Cluster, Inbox};
+use little_raft_engine::error::StartError;
 
 /// Replicas that talk through TCP, a connection a direction and peer.
 pub struct TcpCluster {
@@ -244,9 +244,9 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
-    use crate::cluster::Deliver;
-    use crate::error::Refused;
-    use crate::event::Event;
+    use crate::transport::Deliver;
+    use little_raft_engine::error::Refused;
+    use little_raft_engine::event::Event;
 
     struct Nobody;
     impl Deliver for Nobody {

@@ -11,8 +11,8 @@ use little_raft_wal::{
 };
 
 use super::upkeep::Upkeep;
-use crate::error::StorageError;
-use crate::storage::{
+use little_raft_engine::error::StorageError;
+use little_raft_engine::storage::{
     Arriving, Bootstrap, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space,
     Storage,
 };
@@ -50,7 +50,7 @@ impl Open {
     fn failure(&self, error: AppendError) -> StorageError {
         match self.wal.check_files() {
             Err(ReadError::Damaged(damage)) => StorageError::Damaged(damage.to_string().into()),
-            _ => error.into(),
+            _ => append_failed(error),
         }
     }
 }
@@ -100,7 +100,8 @@ impl Storage for WalStorage {
             initial_members: bootstrap.initial_members.clone(),
             directory_id: bootstrap.directory_id,
         };
-        let (wal, recovered) = Wal::open(self.disk.clone(), &self.dir, self.options, &whose)?;
+        let (wal, recovered) =
+            Wal::open(self.disk.clone(), &self.dir, self.options, &whose).map_err(open_failed)?;
         if let Some(torn) = &recovered.torn {
             tracing::warn!("{torn}");
         }
@@ -111,7 +112,8 @@ impl Storage for WalStorage {
         }
         let directory_id = recovered.identity.directory_id;
         let dir = wal.snapshots_dir();
-        let snapshots = SnapshotStore::open(self.disk.clone(), &dir, directory_id)?;
+        let snapshots =
+            SnapshotStore::open(self.disk.clone(), &dir, directory_id).map_err(snapshot_failed)?;
         let (kept, damage) = newest(&snapshots, restored.base.position)?;
         self.open = Some(Open {
             upkeep: Upkeep::new(wal.upkeeper(), self.has_threads).map_err(StorageError::fatal)?,
@@ -130,7 +132,7 @@ impl Storage for WalStorage {
     }
 
     fn identity(&self) -> Result<Option<Identity>, StorageError> {
-        Ok(Wal::identity(&*self.disk, &self.dir)?)
+        Wal::identity(&*self.disk, &self.dir).map_err(open_failed)
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
@@ -200,7 +202,9 @@ fn newest(
     log_base: Position,
 ) -> Result<(Option<Base>, Option<Damage>), StorageError> {
     // Whether it reaches the log is for recovery to say: a durable machine may need none.
-    let found = snapshots.newest(Position::default())?;
+    let found = snapshots
+        .newest(Position::default())
+        .map_err(snapshot_failed)?;
     for damage in &found.damaged {
         tracing::error!(%damage, "a snapshot is damaged and passed over");
     }
@@ -211,9 +215,9 @@ fn newest(
         return Ok((base, damage));
     }
     if damage.is_some() {
-        for position in snapshots.list()? {
+        for position in snapshots.list().map_err(snapshot_failed)? {
             if position.index > best {
-                snapshots.remove(position)?;
+                snapshots.remove(position).map_err(snapshot_failed)?;
             }
         }
     }
@@ -244,11 +248,13 @@ struct WalSnapshots {
 
 impl SnapshotFiles for WalSnapshots {
     fn create(&self, base: &Base) -> Result<Box<dyn SnapshotSink>, StorageError> {
-        Ok(Box::new(WalSink(self.store.begin(base)?)))
+        Ok(Box::new(WalSink(
+            self.store.begin(base).map_err(snapshot_failed)?,
+        )))
     }
 
     fn receive(&self, base: &Base, content: &str) -> Result<Arriving, StorageError> {
-        let writer = self.store.receive(base, content)?;
+        let writer = self.store.receive(base, content).map_err(snapshot_failed)?;
         Ok(Arriving {
             length: writer.length(),
             checksum: writer.checksum(),
@@ -261,9 +267,12 @@ impl SnapshotFiles for WalSnapshots {
             // The log begins after one that was given up for those that are damaged.
             (Err(SnapshotError::Missing { log_base, .. }), Some(damage)) => {
                 let damage = damage.clone();
-                Err(SnapshotError::Unusable { damage, log_base }.into())
+                Err(snapshot_failed(SnapshotError::Unusable {
+                    damage,
+                    log_base,
+                }))
             }
-            (opened, _) => Ok(Box::new(opened?)),
+            (opened, _) => Ok(Box::new(opened.map_err(snapshot_failed)?)),
         }
     }
 
@@ -273,9 +282,10 @@ impl SnapshotFiles for WalSnapshots {
     }
 
     fn remove_to(&self, index: u64) -> Result<(), StorageError> {
-        let listed = self.store.list()?.into_iter();
+        let listed = self.store.list().map_err(snapshot_failed)?.into_iter();
         let mut old = listed.filter(|position| position.index <= index);
-        Ok(old.try_for_each(|position| self.store.remove(position))?)
+        old.try_for_each(|position| self.store.remove(position))
+            .map_err(snapshot_failed)
     }
 }
 
@@ -294,7 +304,7 @@ impl IoWrite for WalSink {
 
 impl SnapshotSink for WalSink {
     fn finish(self: Box<Self>) -> Result<(), StorageError> {
-        self.0.finish()?;
+        self.0.finish().map_err(snapshot_failed)?;
         Ok(())
     }
 
@@ -303,33 +313,30 @@ impl SnapshotSink for WalSink {
     }
 }
 
-impl From<OpenError> for StorageError {
-    fn from(error: OpenError) -> Self {
-        match error {
-            OpenError::Damaged(_) => Self::Damaged(error.to_string().into()),
-            OpenError::OtherInitialMembers { .. } | OpenError::Joined { .. } => {
-                Self::OtherInitialMembers(error.to_string().into())
-            }
-            _ => Self::fatal(error),
+/// Converts an error of the write-ahead log.
+pub fn open_failed(error: OpenError) -> StorageError {
+    match error {
+        OpenError::Damaged(_) => StorageError::Damaged(error.to_string().into()),
+        OpenError::OtherInitialMembers { .. } | OpenError::Joined { .. } => {
+            StorageError::OtherInitialMembers(error.to_string().into())
         }
+        _ => StorageError::fatal(error),
     }
 }
 
-impl From<AppendError> for StorageError {
-    fn from(error: AppendError) -> Self {
-        match error {
-            AppendError::NoSpace { .. } => Self::no_space(error),
-            other => Self::fatal(other),
-        }
+/// Converts an error of the write-ahead log.
+fn append_failed(error: AppendError) -> StorageError {
+    match error {
+        AppendError::NoSpace { .. } => StorageError::no_space(error),
+        other => StorageError::fatal(other),
     }
 }
 
-impl From<SnapshotError> for StorageError {
-    fn from(error: SnapshotError) -> Self {
-        match error {
-            SnapshotError::NoSpace { .. } => Self::no_space(error),
-            SnapshotError::Unusable { .. } => Self::Damaged(error.to_string().into()),
-            other => Self::fatal(other),
-        }
+/// Converts an error of the write-ahead log.
+fn snapshot_failed(error: SnapshotError) -> StorageError {
+    match error {
+        SnapshotError::NoSpace { .. } => StorageError::no_space(error),
+        SnapshotError::Unusable { .. } => StorageError::Damaged(error.to_string().into()),
+        other => StorageError::fatal(other),
     }
 }

@@ -7,8 +7,8 @@ use little_raft_core::{Change, Membership, Role};
 
 use super::request::{Failure, Request};
 use super::{Client, PAUSE, after, read};
-use crate::error::{ClientError, MembersError};
 use crate::members::MemberChange;
+use little_raft_engine::error::{ClientError, MembersError};
 
 /// The time between two looks at members that catch up.
 const CATCH_UP: Duration = Duration::from_millis(250);

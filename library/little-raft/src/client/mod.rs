@@ -5,8 +5,7 @@ mod connections;
 mod healing;
 mod members;
 mod own_session;
-mod request;
-mod serving;
+pub(crate) mod request;
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -20,11 +19,10 @@ use self::own_session::OwnSession;
 #[cfg(feature = "wal")]
 pub(crate) use self::request::About;
 use self::request::{Failure, Request};
-pub(crate) use self::serving::answer;
-use crate::error::ClientError;
 use crate::members::MemberChange;
-use crate::proposal::{Command, Committed};
-use crate::session::{Once, Session};
+use little_raft_engine::error::ClientError;
+use little_raft_engine::proposal::Committed;
+use little_raft_engine::session::{Once, Session};
 
 /// The time between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -37,7 +35,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// ```no_run
 /// use std::time::Duration;
 ///
-/// use little_raft::{Client, Codec, MemberChange};
+/// use little_raft::Client;
+/// use little_raft::cluster::{Codec, MemberChange};
 ///
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let client = Client::new(["10.0.0.1:7001", "10.0.0.2:7001"]);
@@ -74,17 +73,17 @@ impl Client {
     }
 
     /// Proposes a command until its outcome is known, for this time at most. It is applied once, however often it has to be tried.
-    /// The response is as [`response_codec`](crate::StateMachine::response_codec) writes it.
+    /// The response is as [`response_codec`](crate::RawStateMachine::response_codec) writes it.
     ///
     /// # Errors
     /// After [`Unknown`](ClientError::Unknown), the command may have been applied, or may yet be. After any other error, it was not
     /// and never will be.
     pub fn propose(
         &self,
-        command: impl Command,
+        command: impl Into<Bytes>,
         within: Duration,
     ) -> Result<Committed<Bytes>, ClientError> {
-        let (end, command) = (after(within), command.into_bytes());
+        let (end, command) = (after(within), command.into());
         loop {
             let once = self.name_command(end)?;
             let command = command.clone();
@@ -100,13 +99,13 @@ impl Client {
         }
     }
 
-    /// Asks the leader's state machine a question, which [`StateMachine::answer`](crate::StateMachine::answer) answers. It has
+    /// Asks the leader's state machine a question, which [`StateMachine::answer`](crate::RawStateMachine::answer) answers. It has
     /// applied all that was answered before this call.
     ///
     /// # Errors
     /// If nobody answers in time, or the question has more than 16 KiB.
-    pub fn ask(&self, question: impl Command, within: Duration) -> Result<Bytes, ClientError> {
-        let question = Request::Ask(question.into_bytes());
+    pub fn ask(&self, question: impl Into<Bytes>, within: Duration) -> Result<Bytes, ClientError> {
+        let question = Request::Ask(question.into());
         Ok(self.repeat(&question, after(within))?)
     }
 

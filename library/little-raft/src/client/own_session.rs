@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::session::{Once, Session};
+use little_raft_engine::session::{Once, Session};
 
 /// The group keeps the responses of a session's newest 1,024 commands. With more open ones, another session is registered.
 const OPEN_MAX: usize = 1_000;

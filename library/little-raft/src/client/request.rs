@@ -4,7 +4,7 @@ use bytes::Bytes;
 use little_raft_core::{Change, Position, ReplicaId, codec_enum, codec_struct};
 use thiserror::Error;
 
-use crate::session::Once;
+use little_raft_engine::session::Once;
 
 /// A request to a replica. The time that it may take comes first on the wire. The reply is a [`Failure`], or what is named here.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use super::keeper::DAMAGED;
 use super::mark::{Mark, now};
 use super::peers::patiently;
 use super::{Damage, HealError, Healing};
-use crate::engine::{MissingState, SnapshotRefused};
+use little_raft_engine::{MissingState, SnapshotRefused};
 
 impl Healing {
     /// Fetches a snapshot from any other member. The next start continues from it.

@@ -7,8 +7,8 @@ use little_raft_core::{Identity, Member, Membership};
 
 use super::mark::{Mark, now};
 use super::{Healing, Repair};
-use crate::event::Event;
-use crate::status::Status;
+use crate::shared_status::Status;
+use little_raft_engine::event::Event;
 
 /// The folder with the old data of repairs under way, within the log's directory.
 pub(super) const DAMAGED: &str = "damaged";

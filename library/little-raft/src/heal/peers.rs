@@ -7,8 +7,8 @@ use little_raft_core::{Member, RENEWAL_SILENCE, Timing};
 
 use super::Healing;
 use super::mark::Mark;
-use crate::Client;
 use crate::client::About;
+use crate::client::Client;
 
 /// The group has this many election timeouts to answer. It may have to elect a leader first, and to do so twice.
 const PATIENCE: u32 = 3 * RENEWAL_SILENCE;

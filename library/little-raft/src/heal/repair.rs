@@ -13,7 +13,7 @@ use super::keeper::DAMAGED;
 use super::mark::{Mark, flush_names, now};
 use super::peers::patiently;
 use super::{Damage, HealError, Healing};
-use crate::error::StorageError;
+use crate::builtin::open_failed;
 
 /// The folder for a state that differs. It stays until another one takes its place.
 const DIFFERING: &str = "differing";
@@ -38,7 +38,7 @@ impl Healing {
         let began = now();
         let mut mark = self.former_mark()?.ok_or(HealError::Alone)?;
         // No replica can start on the old data while this is held.
-        let old = DamagedDirectory::read(&RealDisk, &self.log_dir).map_err(StorageError::from)?;
+        let old = DamagedDirectory::read(&RealDisk, &self.log_dir).map_err(open_failed)?;
         self.check(&mark, &old, damage)?;
         let pause = self.pause(&mark)?;
         let id = mark.identity.replica;

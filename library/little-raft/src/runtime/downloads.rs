@@ -11,9 +11,9 @@ use little_raft_core::message::InstallSnapshot;
 
 use super::Runtime;
 use super::stop::lock;
-use crate::engine::{ApplyWork, PieceWriter, Source, SourceWanted};
-use crate::identity::random;
-use crate::state_machine::{Snapshot, StateMachine};
+use crate::random::random;
+use little_raft_engine::raw::{RawStateMachine, Snapshot};
+use little_raft_engine::{ApplyWork, PieceWriter, Source, SourceWanted};
 
 /// A snapshot is given up if its next piece isn't asked for within this time.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ impl Downloads {
     }
 }
 
-impl<M: StateMachine> Runtime<M> {
+impl<M: RawStateMachine> Runtime<M> {
     /// Begins a download for this member, in place of an earlier one. Returns `None` if there is no snapshot within `time`.
     pub(crate) fn begin_download(
         self: &Arc<Self>,

@@ -39,7 +39,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use little_raft_core::{Input, Member, Message, ReplicaId};
+use little_raft_core::{Entry, Input, Member, Message, ReplicaId};
 
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Refused};
@@ -47,17 +47,19 @@ use self::raft_thread::RaftThread;
 use self::scrub::Scrub;
 use self::stop::{End, panicked};
 use crate::clock;
-use crate::cluster::{Cluster, Deliver, Inbox};
-use crate::engine::{
-    ApplyWork, Begun, EngineInput, Export, FileWork, LogWork, ReadTask, Recording,
-};
-use crate::error::{self, MembersError, ProposeError, ReadError, SnapshotError, StartError};
-use crate::event::{Event, Observer};
 use crate::heal::keeper::MarkKeeper;
-use crate::pending::Answer;
-use crate::skip::Notes;
-use crate::state_machine::StateMachine;
-use crate::status::{ApplierProgress, SharedStatus};
+use crate::shared_status::{ApplierProgress, SharedStatus};
+use crate::skip_notes::Notes;
+use crate::transport::{Cluster, Deliver, Inbox};
+use little_raft_engine::error::{
+    self, MembersError, ProposeError, ReadError, StartError, StorageError,
+};
+use little_raft_engine::event::{Event, Observer};
+use little_raft_engine::pending::{Answer, Pending};
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{
+    Applier, ApplyWork, Begun, EngineInput, FileWork, LogWork, ReadTask, Recording,
+};
 
 /// Keeps a part of the replica's record. An error is no reason to stop.
 pub(crate) type RecordKeeper = Box<dyn FnMut(Recording) -> io::Result<()> + Send>;
@@ -84,7 +86,7 @@ const OUTSIDE: Limits = Limits {
 /// The state that the threads of one replica share with each other and with its users.
 ///
 /// It has no part of the storage. Users keep it after the end, and they may open the storage again by then.
-pub(crate) struct Runtime<M: StateMachine> {
+pub(crate) struct Runtime<M: RawStateMachine> {
     inbox: Queue<EngineInput<M>>,
     log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
@@ -111,7 +113,7 @@ pub(crate) struct Runtime<M: StateMachine> {
     end: End,
 }
 
-impl<M: StateMachine> Runtime<M> {
+impl<M: RawStateMachine> Runtime<M> {
     /// Joins the cluster and starts all threads. Snapshots are sent in pieces of `piece_bytes`.
     pub(crate) fn start(
         begun: Begun<M>,
@@ -226,13 +228,37 @@ impl<M: StateMachine> Runtime<M> {
     }
 
     /// Gives the request for a snapshot to the state machine's thread. If that has ended, dropping the answer says so.
-    pub(crate) fn take_snapshot(&self, answer: Answer<u64, SnapshotError>) {
+    pub(crate) fn take_snapshot(&self, answer: Answer<u64, ReadError>) {
         let _ = self.apply.offer(ApplyWork::Snapshot(answer), 0);
     }
 
-    /// Gives an export to the state machine's thread. If that refuses, dropping the export's answer says so.
-    pub(crate) fn export(&self, export: Export<M>) {
-        let _ = self.apply.offer(ApplyWork::Export(export), 0);
+    /// Reads applied entries from `first` on. The result is empty if there are none yet.
+    pub(crate) fn applied_entries(
+        &self,
+        first: u64,
+        bytes_max: usize,
+    ) -> Pending<Vec<Entry>, ReadError> {
+        // The storage may still have other entries at indices that are not durable.
+        let durable = self.status.get().durable;
+        self.export(move |applier| {
+            let entries = applier.applied_entries(first, durable, bytes_max);
+            entries.map_err(|error| match error {
+                StorageError::Compacted(_) => ReadError::Compacted { index: first },
+                error => ReadError::Storage(error),
+            })
+        })
+    }
+
+    /// Runs `export` on the apply thread, between two batches.
+    pub(crate) fn export<T: Send + 'static>(
+        &self,
+        export: impl FnOnce(&Applier<M>) -> Result<T, ReadError> + Send + 'static,
+    ) -> Pending<T, ReadError> {
+        let (answer, pending) = Answer::new();
+        let export = move |applier: &Applier<M>| answer.send(export(applier));
+        // If the queue rejects the work, dropping it completes the request with an error.
+        let _ = self.apply.offer(ApplyWork::Export(Box::new(export)), 0);
+        pending
     }
 
     /// Gives a read to the state machine's thread. Refuses it if too many wait there.
@@ -248,7 +274,7 @@ impl<M: StateMachine> Runtime<M> {
     }
 }
 
-impl<M: StateMachine> Deliver for Runtime<M> {
+impl<M: RawStateMachine> Deliver for Runtime<M> {
     fn message(&self, message: Box<Message>) {
         let bytes = message.bytes();
         // A message may always be lost.
@@ -290,13 +316,13 @@ impl<M: StateMachine> Deliver for Runtime<M> {
     }
 }
 
-fn spawn<M: StateMachine>(raft_thread: RaftThread<M>) -> io::Result<()> {
+fn spawn<M: RawStateMachine>(raft_thread: RaftThread<M>) -> io::Result<()> {
     let thread = thread::Builder::new().name("raft".into());
     thread.spawn(move || raft_thread.run()).map(drop)
 }
 
 /// Ends the wait for an input that was not taken in: it changed nothing.
-fn refuse<M: StateMachine>(refused: Refused<EngineInput<M>>) {
+fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>) {
     let (input, propose, read, members) = match refused {
         Refused::Full(input, bound) => (
             input,

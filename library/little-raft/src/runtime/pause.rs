@@ -11,9 +11,9 @@ use little_raft_core::Input;
 
 use super::Runtime;
 use super::stop::lock;
-use crate::engine::{EngineInput, Pause};
-use crate::state_machine::StateMachine;
-use crate::status::ApplyError;
+use crate::shared_status::ApplyError;
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{EngineInput, Pause};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ pub(super) struct Blocked {
     state_machine: bool,
 }
 
-impl<M: StateMachine> Runtime<M> {
+impl<M: RawStateMachine> Runtime<M> {
     /// Updates the blocked parts, and reports any change in the replica's ability to write.
     pub(super) fn update_blocked(&self, update: impl FnOnce(&mut Blocked)) {
         // The input is queued under the lock, so that the updates of two threads stay in order.
@@ -41,20 +41,20 @@ impl<M: StateMachine> Runtime<M> {
 }
 
 /// Waits with exponential backoff, and publishes the error in the log and the status.
-pub(super) struct Backoff<M: StateMachine> {
+pub(super) struct Backoff<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
     /// The last delay, or `None` while applying is not paused.
     delay: Option<Duration>,
 }
 
-impl<M: StateMachine> Backoff<M> {
+impl<M: RawStateMachine> Backoff<M> {
     pub(super) fn new(runtime: Arc<Runtime<M>>) -> Self {
         let delay = None;
         Self { runtime, delay }
     }
 }
 
-impl<M: StateMachine> Pause for Backoff<M> {
+impl<M: RawStateMachine> Pause for Backoff<M> {
     fn wait(&mut self, index: u64, error: &io::Error) -> bool {
         let runtime = &self.runtime;
         let error = ApplyError {

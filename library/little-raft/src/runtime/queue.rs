@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::error::Bound;
+use little_raft_engine::error::Bound;
 
 /// Limits for items that come from outside (rule 12). Beyond them, items are refused.
 #[derive(Clone, Copy, Debug)]

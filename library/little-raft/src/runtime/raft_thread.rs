@@ -1,23 +1,20 @@
 //! The loop that runs a replica.
 
-use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::{Now, Raft, State};
-
 use super::stop::{lock, panicked};
 use super::{Runtime, SharedCluster};
 use crate::clock;
-use crate::engine::{ApplyWork, Engine, EngineInput, EngineOutputs};
-use crate::error::StopReason;
-use crate::event::Event;
-use crate::pending;
-use crate::state_machine::StateMachine;
+use little_raft_engine::error::StopReason;
+use little_raft_engine::event::Event;
+use little_raft_engine::pending;
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{ApplyWork, Engine, EngineOutputs, Lateness, step_all};
 
 /// Owns the algorithm: no other thread touches it.
-pub(super) struct RaftThread<M: StateMachine> {
+pub(super) struct RaftThread<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
     engine: Engine<M>,
     cluster: SharedCluster,
@@ -26,7 +23,7 @@ pub(super) struct RaftThread<M: StateMachine> {
     lateness: Lateness,
 }
 
-impl<M: StateMachine> RaftThread<M> {
+impl<M: RawStateMachine> RaftThread<M> {
     pub(super) fn new(runtime: Arc<Runtime<M>>, engine: Engine<M>, cluster: SharedCluster) -> Self {
         Self {
             runtime,
@@ -135,91 +132,5 @@ impl<M: StateMachine> RaftThread<M> {
         // Before the other threads end: one may still write a large snapshot.
         self.engine.stop(is_removed).wake_all();
         self.runtime.end_workers();
-    }
-}
-
-/// Steps the engine with all inputs, then with the deadlines that are due. In this order: a process that was paused finds its
-/// leader's heartbeats among the inputs, and must not start an election.
-fn step_all<M: StateMachine>(
-    engine: &mut Engine<M>,
-    lateness: &mut Lateness,
-    now: Now,
-    inputs: VecDeque<EngineInput<M>>,
-) {
-    for input in inputs {
-        engine.step(now, input);
-    }
-    if !lateness.is_excused(now, engine.raft()) {
-        engine.wake(now);
-    }
-}
-
-/// Whether the raft thread itself came too late, because the process was paused or the machine was busy.
-///
-/// The leader's heartbeats of that time may still lie in a socket, and not in the inbox. So a follower that comes late by more
-/// than a heartbeat waits one heartbeat longer before it starts an election, once.
-#[derive(Default)]
-struct Lateness {
-    excused_until: u64,
-}
-
-impl Lateness {
-    /// Whether what is due at `now` must wait a little longer.
-    fn is_excused(&mut self, now: Now, raft: &Raft) -> bool {
-        let heartbeat = raft.config().timing.heartbeat.as_nanos() as u64;
-        let is_late = raft.deadline() < now.monotonic.saturating_sub(heartbeat);
-        if !is_late || raft.state() == State::Leader {
-            self.excused_until = 0;
-        } else if self.excused_until == 0 {
-            self.excused_until = now.monotonic + heartbeat;
-        }
-        now.monotonic < self.excused_until
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use little_raft_core::ReplicaId;
-    use little_raft_core::message::Body;
-
-    use super::*;
-    use crate::engine::tests::{START, engine, heartbeat};
-
-    const ELECTION: Duration = Duration::from_secs(1);
-
-    fn after(time: Now, duration: Duration) -> Now {
-        let monotonic = time.monotonic + duration.as_nanos() as u64;
-        Now { monotonic, ..time }
-    }
-
-    #[test]
-    fn due_deadlines_come_after_the_inputs_that_waited() {
-        let (mut engine, mut lateness) = (engine(ELECTION), Lateness::default());
-        let due = Now {
-            monotonic: engine.deadline(),
-            ..START
-        };
-        let inputs = [EngineInput::message(heartbeat().into())];
-        step_all(&mut engine, &mut lateness, due, inputs.into());
-        assert_eq!(engine.raft().leader(), Some(ReplicaId(2)));
-        let mut sent = engine.take_outputs(due).messages.into_iter();
-        let asks = sent.any(|message| matches!(message.body, Body::RequestVote(_)));
-        assert!(!asks, "it asks for votes though it has a leader");
-    }
-
-    #[test]
-    fn a_follower_that_comes_late_waits_one_heartbeat_longer_once() {
-        let (mut engine, mut lateness) = (engine(ELECTION), Lateness::default());
-        let heartbeat = engine.raft().config().timing.heartbeat;
-        let deadline = Now {
-            monotonic: engine.deadline(),
-            ..START
-        };
-        let late = after(deadline, heartbeat + Duration::from_nanos(1));
-        step_all(&mut engine, &mut lateness, late, VecDeque::new());
-        assert_eq!(engine.raft().state(), State::Follower, "it is excused");
-        let then = after(late, heartbeat);
-        step_all(&mut engine, &mut lateness, then, VecDeque::new());
-        assert_eq!(engine.raft().state(), State::PreCandidate, "but once only");
     }
 }

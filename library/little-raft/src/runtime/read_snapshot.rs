@@ -9,10 +9,10 @@ use std::sync::mpsc::{Receiver, channel};
 use little_raft_core::ReplicaId;
 
 use super::Runtime;
-use crate::engine::{EngineInput, PieceReader, PieceWriter, Reading, Source};
-use crate::state_machine::StateMachine;
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{EngineInput, PieceReader, PieceWriter, Reading, Source};
 
-impl<M: StateMachine> Runtime<M> {
+impl<M: RawStateMachine> Runtime<M> {
     /// Starts to read a snapshot that was found for a follower.
     pub(super) fn read_snapshot(self: &Arc<Self>, to: ReplicaId, source: Source<M::Snapshot>) {
         let (offsets, wanted) = channel();

@@ -8,10 +8,10 @@ use std::time::Duration;
 use little_raft_core::{Entry, Position};
 
 use super::Runtime;
-use crate::error::{StopReason, StorageError};
 use crate::heal::{Healing, drop_from_page_cache};
-use crate::state_machine::StateMachine;
-use crate::storage::{LogReader, SnapshotFiles};
+use little_raft_engine::error::{StopReason, StorageError};
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::storage::{LogReader, SnapshotFiles};
 
 /// A pass reads this many bytes at a time, and pauses after them: 10 MB a second.
 const STEP_BYTES: usize = 1_000_000;
@@ -28,7 +28,7 @@ pub(super) struct Scrub {
 
 impl Scrub {
     /// Makes a pass after each interval, and at once if a read has met damage. Damage stops the replica.
-    pub(super) fn run<M: StateMachine>(&self, runtime: &Runtime<M>) -> Result<(), StopReason> {
+    pub(super) fn run<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), StopReason> {
         while runtime.scrub.take(self.healing.scrub_interval).is_some() {
             if let Err(damage) = self.pass(runtime) {
                 return self.stop_once_spared(runtime, damage);
@@ -37,7 +37,7 @@ impl Scrub {
         Ok(())
     }
 
-    fn pass<M: StateMachine>(&self, runtime: &Runtime<M>) -> Result<(), StopReason> {
+    fn pass<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), StopReason> {
         let dir = &self.healing.log_dir;
         let folders = [dir.clone(), dir.join("snapshots")];
         for file in folders.iter().flat_map(fs::read_dir).flatten().flatten() {
@@ -49,7 +49,7 @@ impl Scrub {
     }
 
     /// Only the newest snapshot is needed. An older one is kept in case that one gets damaged.
-    fn read_snapshots<M: StateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
+    fn read_snapshots<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
         let mut positions = self.snapshots.positions();
         positions.sort_by_key(|position| position.index);
         let Some(newest) = positions.pop() else {
@@ -68,7 +68,7 @@ impl Scrub {
         Ok(())
     }
 
-    fn read_log<M: StateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
+    fn read_log<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
         // Later entries may be replaced while they are read.
         let status = runtime.status.get();
         let (mut next, last) = (1, status.committed.min(status.durable));
@@ -96,7 +96,7 @@ impl Scrub {
         }
     }
 
-    fn read_snapshot<M: StateMachine>(
+    fn read_snapshot<M: RawStateMachine>(
         &self,
         runtime: &Runtime<M>,
         position: Position,
@@ -125,7 +125,7 @@ impl Scrub {
     }
 
     /// The replica works without the damaged bytes, but could not start again. So it runs on as long as its group needs it.
-    fn stop_once_spared<M: StateMachine>(
+    fn stop_once_spared<M: RawStateMachine>(
         &self,
         runtime: &Runtime<M>,
         damage: StopReason,
@@ -147,7 +147,7 @@ impl Scrub {
 }
 
 /// Waits for the time that so many bytes may take. Returns whether the replica still runs.
-fn pause<M: StateMachine>(runtime: &Runtime<M>, bytes: usize) -> bool {
+fn pause<M: RawStateMachine>(runtime: &Runtime<M>, bytes: usize) -> bool {
     let time = PAUSE.mul_f64(bytes as f64 / STEP_BYTES as f64);
     runtime.scrub.take(time).is_some()
 }

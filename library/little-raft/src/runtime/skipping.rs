@@ -8,10 +8,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::Runtime;
-use crate::engine::{Agreement, Applier, EngineInput};
-use crate::error::{StopReason, StorageError};
-use crate::skip::{EntryId, Note, Notes};
-use crate::state_machine::StateMachine;
+use crate::skip_notes::{Note, Notes};
+use little_raft_engine::error::EntryId;
+use little_raft_engine::error::{StopReason, StorageError};
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{Agreement, Applier, EngineInput};
 
 /// The time between two looks at the log and the notes.
 const INTERVAL: Duration = Duration::from_millis(20);
@@ -21,7 +22,7 @@ const PATIENCE: u32 = 10;
 const REMINDER: u32 = 25;
 
 /// Tells the applier which entries it skips. Returns `false` if the replica stops before that is known.
-pub(super) fn prepare<M: StateMachine>(
+pub(super) fn prepare<M: RawStateMachine>(
     runtime: &Runtime<M>,
     applier: &mut Applier<M>,
     notes: &Notes,
@@ -72,7 +73,7 @@ enum Outcome {
     Stopped,
 }
 
-fn wait<M: StateMachine>(
+fn wait<M: RawStateMachine>(
     runtime: &Runtime<M>,
     applier: &Applier<M>,
     notes: &Notes,
@@ -122,7 +123,7 @@ fn wait<M: StateMachine>(
 }
 
 /// Reads the log up to `last`, or up to the decision.
-fn read<M: StateMachine>(
+fn read<M: RawStateMachine>(
     applier: &Applier<M>,
     agreement: &mut Agreement,
     last: u64,

@@ -4,6 +4,7 @@
 //! library sees an ordinary snapshot, which is durable before the log begins after it (rule 10). It is never sent to another replica,
 //! because a durable machine sends only views of its state.
 
+use little_raft_engine::raw::Kind;
 use std::io::{self, Read, Write};
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -13,20 +14,20 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 use little_raft_core::{Base, Codec, Position};
 
-use crate::engine::{FullSnapshot, read_with};
-use crate::error::StorageError;
-use crate::state_machine::{Stager, StateMachine};
-use crate::storage::{self, SnapshotFiles, SnapshotSink, SnapshotStream};
+use little_raft_engine::error::StorageError;
+use little_raft_engine::raw::{RawStateMachine, Stager};
+use little_raft_engine::storage::{self, SnapshotFiles, SnapshotSink, SnapshotStream};
+use little_raft_engine::{FullSnapshot, read_with};
 
 /// The most pieces that wait for the stager (rule 12). The sender waits for room.
 const PIECES_MAX: usize = 32;
 
 /// Returns the files into which the snapshots of other replicas go: through the machine's stager, if it has one.
-pub(crate) fn staged<M: StateMachine>(
+pub fn staged<M: RawStateMachine>(
     files: Arc<dyn SnapshotFiles>,
     machine: &M,
 ) -> Arc<dyn SnapshotFiles> {
-    match machine.stager().filter(|_| machine.durable().is_some()) {
+    match M::Kind::stager(machine).filter(|_| M::Kind::durable(machine).is_some()) {
         Some(stager) => Arc::new(StagedFiles { files, stager }),
         None => files,
     }

@@ -16,11 +16,11 @@ use little_raft_core::Input;
 use super::queue::Refused;
 use super::{Runtime, refuse};
 use crate::clock;
-use crate::engine::EngineInput;
-use crate::error::StopReason;
-use crate::event::Event;
-use crate::pending::{self, Answer, Pending};
-use crate::state_machine::StateMachine;
+use little_raft_engine::EngineInput;
+use little_raft_engine::error::StopReason;
+use little_raft_engine::event::Event;
+use little_raft_engine::pending::{self, Answer, Pending};
+use little_raft_engine::raw::RawStateMachine;
 
 /// How long a leader that stops waits at most for its successor: there may be none left.
 const TRANSFER_MAX: Duration = Duration::from_millis(500);
@@ -44,7 +44,7 @@ impl Default for End {
     }
 }
 
-impl<M: StateMachine> Runtime<M> {
+impl<M: RawStateMachine> Runtime<M> {
     /// Asks the replica to stop in order.
     pub(crate) fn stop(&self) -> Pending<(), StopReason> {
         let (answer, pending) = Answer::new();

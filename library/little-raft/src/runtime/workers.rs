@@ -11,16 +11,16 @@ use super::pause::Backoff;
 use super::stop::{lock, panicked};
 use super::{RecordKeeper, Runtime, SharedCluster, skipping};
 use crate::clock;
-use crate::engine::{
+use crate::heal::keeper::MarkKeeper;
+use crate::skip_notes::Notes;
+use little_raft_engine::error::StopReason;
+use little_raft_engine::event::Event;
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::storage::{self, SnapshotFiles};
+use little_raft_engine::{
     Applier, ApplyWork, Done, EngineInput, FileWork, Files, FullSnapshot, Job, LogWriter, Reading,
     Recording,
 };
-use crate::error::StopReason;
-use crate::event::Event;
-use crate::heal::keeper::MarkKeeper;
-use crate::skip::Notes;
-use crate::state_machine::StateMachine;
-use crate::storage::{self, SnapshotFiles};
 
 /// How long to wait before a full storage is tried again.
 const RETRY_FULL: Duration = Duration::from_millis(200);
@@ -30,7 +30,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 const ABANDONED: Duration = Duration::from_secs(120);
 
 /// Makes writes durable: all that have queued up, with one flush.
-pub(super) fn write_log<M: StateMachine>(
+pub(super) fn write_log<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut log: LogWriter,
     cluster: &SharedCluster,
@@ -74,7 +74,7 @@ pub(super) fn write_log<M: StateMachine>(
 }
 
 /// Reads old entries for followers that lag, and stores the snapshot that arrives when this replica lags.
-pub(super) fn keep_files<M: StateMachine>(
+pub(super) fn keep_files<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut files: Files,
 ) -> Result<(), StopReason> {
@@ -100,7 +100,7 @@ pub(super) fn keep_files<M: StateMachine>(
 }
 
 /// Keeps the record of this replica.
-pub(super) fn keep_record<M: StateMachine>(
+pub(super) fn keep_record<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut keep: RecordKeeper,
 ) -> Result<(), StopReason> {
@@ -123,7 +123,7 @@ pub(super) fn keep_record<M: StateMachine>(
 }
 
 /// Keeps the mark of this member, and tells how its repair goes.
-pub(super) fn keep_mark<M: StateMachine>(
+pub(super) fn keep_mark<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut keeper: MarkKeeper,
 ) -> Result<(), StopReason> {
@@ -149,7 +149,7 @@ pub(super) fn keep_mark<M: StateMachine>(
 }
 
 /// Applies committed entries, and serves reads in between.
-pub(super) fn apply<M: StateMachine>(
+pub(super) fn apply<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     mut applier: Applier<M>,
     snapshots: &Arc<dyn SnapshotFiles>,
@@ -181,7 +181,7 @@ pub(super) fn apply<M: StateMachine>(
     Ok(())
 }
 
-fn apply_all<M: StateMachine>(
+fn apply_all<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     applier: &mut Applier<M>,
     snapshots: &Arc<dyn SnapshotFiles>,
@@ -202,7 +202,7 @@ fn apply_all<M: StateMachine>(
     Ok(())
 }
 
-fn report<M: StateMachine>(
+fn report<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     snapshots: &Arc<dyn SnapshotFiles>,
     done: Done<M>,
@@ -225,7 +225,7 @@ fn report<M: StateMachine>(
 }
 
 /// Writes a snapshot to storage, on a thread of its own: it may take minutes.
-fn save<M: StateMachine>(
+fn save<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     snapshots: Arc<dyn SnapshotFiles>,
     base: Base,
@@ -239,7 +239,7 @@ fn save<M: StateMachine>(
                 "no snapshot of the state at {at} was saved; the log grows on: {error}"
             ));
         }
-        let base = saved.is_ok().then_some(base);
+        let base = saved.map(|()| base).map_err(|it| it.to_string().into());
         runtime.inbox.push(EngineInput::SnapshotSaved(base));
         Ok(())
     });
@@ -247,6 +247,8 @@ fn save<M: StateMachine>(
         runtime.observer.warn(format!(
             "no thread for a snapshot; the log grows on: {error}"
         ));
-        runtime.inbox.push(EngineInput::SnapshotSaved(None));
+        runtime
+            .inbox
+            .push(EngineInput::SnapshotSaved(Err(error.to_string().into())));
     }
 }

@@ -9,9 +9,9 @@ use little_raft_core::message::{Body, Forward};
 use little_raft_core::{EntryKind, Member, Message, Proposal, ReplicaId};
 
 use super::{Broken, broken, ensure};
-use crate::cluster::{Cluster, Deliver, Inbox};
-use crate::error::Refused;
-use crate::event::Event;
+use crate::transport::{Cluster, Deliver, Inbox};
+use little_raft_engine::error::Refused;
+use little_raft_engine::event::Event;
 
 const STARTS: &str = "`start` succeeds where nothing is in the way";
 const ARRIVES: &str = "of the messages that are sent again and again, one arrives";
@@ -33,7 +33,7 @@ const AFTERWARDS: Duration = Duration::from_millis(300);
 /// the directory id of each is its id.
 ///
 /// ```
-/// use little_raft::builtin::MemoryCluster;
+/// use little_raft::cluster::MemoryCluster;
 ///
 /// let hub = MemoryCluster::new();
 /// little_raft::testing::cluster(|id| hub.link(id)).unwrap();

@@ -1,25 +1,21 @@
-//! Checks of what you implement: a [`StateMachine`](crate::StateMachine), a [`Storage`](crate::Storage) or a
+//! Checks of what you implement: a [`StateMachine`](crate::RawStateMachine), a [`Storage`](crate::Storage) or a
 //! [`Cluster`](crate::Cluster). Each promise in the traits' documents is tried, and the first broken one is named.
 //!
 //! ```
-//! use little_raft::builtin::MemoryStorage;
 //! use little_raft::testing;
+//! use little_raft::storage::MemoryStorage;
 //!
 //! let disk = MemoryStorage::new();
 //! testing::storage(|| disk.clone()).expect("it keeps its promises");
 //! ```
-//!
-//! A [`Partition`] cuts a running replica off from its group, so that a test sees what your service does then.
 
 mod cluster;
-mod partition;
 mod state_machine;
 mod storage;
 
 use thiserror::Error;
 
 pub use cluster::cluster;
-pub use partition::Partition;
 pub use state_machine::state_machine;
 pub use storage::storage;
 

@@ -3,10 +3,11 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use little_raft_core::Position;
 
 use super::{Broken, broken, ensure};
-use crate::state_machine::{Entry, Snapshot, StateMachine};
+use little_raft_engine::Context;
+use little_raft_engine::context::from_unix_nanos;
+use little_raft_engine::raw::{RawStateMachine, Snapshot};
 
 const DETERMINISTIC: &str =
     "the same commands give the same answers and the same state, on every replica";
@@ -33,7 +34,7 @@ const STEP: u64 = 1_000_000_000;
 ///
 /// # Errors
 /// The first promise that it breaks.
-pub fn state_machine<M: StateMachine<Response: Debug>>(
+pub fn state_machine<M: RawStateMachine<Response: Debug>>(
     new: impl Fn() -> M,
     commands: &[Bytes],
 ) -> Result<(), Broken> {
@@ -66,16 +67,20 @@ pub fn state_machine<M: StateMachine<Response: Debug>>(
 }
 
 /// Applies a command, and what time alone changes after it.
-fn apply<M: StateMachine<Response: Debug>>(machine: &mut M, at: usize, command: &Bytes) -> String {
-    let (position, time) = (Position::new(at as u64 + 1, 1), (at as u64 + 1) * STEP);
-    let response = machine.apply(Entry::new(position, time, command));
-    if machine.wake_at().is_some_and(|at| at <= time) {
-        machine.wake(Entry::new(position, time, &Bytes::new()));
+fn apply<M: RawStateMachine<Response: Debug>>(
+    machine: &mut M,
+    at: usize,
+    command: &Bytes,
+) -> String {
+    let context = Context::new(at as u64 + 1, from_unix_nanos((at as u64 + 1) * STEP));
+    let response = (M::COMMAND_ENCODING.decode)(command).and_then(|it| machine.apply(it, &context));
+    if machine.wake_at().is_some_and(|at| at <= context.time) {
+        machine.wake(&context);
     }
     format!("{response:?}")
 }
 
-fn restore<M: StateMachine>(new: impl Fn() -> M, view: &mut M::Snapshot) -> Result<M, Broken> {
+fn restore<M: RawStateMachine>(new: impl Fn() -> M, view: &mut M::Snapshot) -> Result<M, Broken> {
     let mut bytes = Vec::new();
     let written = view.write_to(&mut bytes);
     written.map_err(|error| broken(WHOLE, format!("it can't be written: {error}")))?;
@@ -86,16 +91,19 @@ fn restore<M: StateMachine>(new: impl Fn() -> M, view: &mut M::Snapshot) -> Resu
 }
 
 /// Checks the response to the last of these commands.
-fn check_codec<M: StateMachine<Response: Debug>>(
+fn check_codec<M: RawStateMachine<Response: Debug>>(
     new: impl Fn() -> M,
     commands: &[Bytes],
 ) -> Result<(), Broken> {
-    let (Some(codec), Some(last)) = (M::response_codec(), commands.last()) else {
+    let (Some(codec), Some(last)) = (M::RESPONSE_ENCODING, commands.last()) else {
         return Ok(());
     };
-    let response = new().apply(Entry::new(Position::new(1, 1), STEP, last));
+    let context = Context::new(1, from_unix_nanos(STEP));
+    let response = (M::COMMAND_ENCODING.decode)(last).and_then(|it| new().apply(it, &context));
+    let response = response.map_err(|error| broken(CODEC, error))?;
     let said = format!("{response:?}");
-    let kept = (codec.decode)((codec.encode)(&response)).map(|kept| format!("{kept:?}"));
+    let kept = (codec.encode)(&response).and_then(|it| (codec.decode)(&it));
+    let kept = kept.ok().map(|kept| format!("{kept:?}"));
     ensure(kept.as_ref() == Some(&said), CODEC, || {
         format!("it made {kept:?} of {said}")
     })

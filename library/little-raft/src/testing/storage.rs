@@ -9,8 +9,8 @@ use little_raft_core::{
 };
 
 use super::{Broken, broken, ensure};
-use crate::error::StorageError;
-use crate::storage::{Bootstrap, Opened, SnapshotFiles, Storage};
+use little_raft_engine::error::StorageError;
+use little_raft_engine::storage::{Bootstrap, Opened, SnapshotFiles, Storage};
 
 const OPENS: &str = "a storage opens with nothing in it, and again with what it has";
 const BELONGS: &str = "a storage keeps its identity, and opens for no other replica or cluster";
@@ -30,7 +30,7 @@ const KEEPS: &str = "of snapshots, only the newest is needed and the one before 
 ///
 /// ```
 /// # let dir = std::env::temp_dir().join(format!("storage-suite-{}", std::process::id()));
-/// use little_raft::builtin::WalStorage;
+/// use little_raft::internals::WalStorage;
 ///
 /// little_raft::testing::storage(|| WalStorage::new(&dir)).unwrap();
 /// # std::fs::remove_dir_all(dir).unwrap();

@@ -3,8 +3,11 @@
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
 
-use little_raft::state_machine::{LibraryState, ResponseCodec, Stager};
-use little_raft::{Entry, Position, ReplicaId, StateMachine};
+use little_raft::Context;
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine, Stager,
+};
 
 /// The durable state: a count, and the position up to which it is applied.
 #[derive(Clone, Default)]
@@ -41,21 +44,22 @@ impl Counter {
     }
 }
 
-impl StateMachine for Counter {
+impl RawStateMachine for Counter {
+    type Kind = Durable;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _: Entry<'_>) -> u64 {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<u64>> = Some(Encoding::MESSAGE_PACK);
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
         self.count += 1;
         self.applied_here += 1;
-        self.count
+        Ok(self.count)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok([self.count.to_le_bytes().to_vec(), vec![0; self.padding]].concat())
-    }
-    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Vec<u8>> {
-        self.recipients.lock().expect("no panic").push(recipient);
-        self.snapshot()
     }
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut bytes = [0; 8];
@@ -63,18 +67,25 @@ impl StateMachine for Counter {
         self.count = u64::from_le_bytes(bytes);
         Ok(())
     }
+}
+
+impl DurableStateMachine for Counter {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         *self.disk.0.lock().expect("no panic") = (self.count, upto, library.clone());
         Ok(())
     }
-    fn durable(&self) -> Option<(Position, LibraryState)> {
+
+    fn durable(&self) -> (Position, LibraryState) {
         let (_, position, library) = self.disk.at();
-        Some((position, library))
+        (position, library)
     }
+
     fn stager(&self) -> Option<Arc<dyn Stager>> {
         self.stager.clone()
     }
-    fn response_codec() -> Option<ResponseCodec<u64>> {
-        Some(ResponseCodec::new())
+
+    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Vec<u8>> {
+        self.recipients.lock().expect("no panic").push(recipient);
+        self.snapshot()
     }
 }

@@ -15,11 +15,13 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::MemoryStorage;
-use little_raft::state_machine::{Question, ResponseCodec};
+use little_raft::cluster::{MemoryCluster, ReplicaId};
+use little_raft::config::Timing;
+use little_raft::raw::{Bytes, Encoding, InMemory, Question, RawStateMachine};
+use little_raft::request::Committed;
 use little_raft::status::State;
-use little_raft::{Builder, Bytes, Committed, Entry, Replica, ReplicaId, StateMachine, Timing};
+use little_raft::storage::MemoryStorage;
+use little_raft::{Builder, Context, Replica};
 
 /// The time limit for every expected event.
 pub const BOUND: Duration = Duration::from_secs(20);
@@ -47,12 +49,20 @@ pub struct Journal {
     pub mended: bool,
 }
 
-impl StateMachine for Journal {
+impl RawStateMachine for Journal {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = usize;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: Entry<'_>) -> usize {
-        let command = String::from_utf8_lossy(entry.command).into_owned();
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<usize>> = Some(Encoding {
+        encode: |count| Ok(count.to_string().into()),
+        decode: |bytes| usize::from_str(&String::from_utf8_lossy(bytes)).map_err(io::Error::other),
+    });
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<usize> {
+        let command = String::from_utf8_lossy(&command).into_owned();
         match command.as_str() {
             "slow" => thread::sleep(self.slow),
             "panic" if !self.mended => panic!("told to"),
@@ -65,7 +75,7 @@ impl StateMachine for Journal {
             _ => {}
         }
         self.commands.push(command);
-        self.commands.len()
+        Ok(self.commands.len())
     }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
@@ -86,14 +96,12 @@ impl StateMachine for Journal {
         let text = String::from_utf8_lossy(&question.question);
         format!("{from} asks {text} in term {term}").into()
     }
+}
 
-    fn response_codec() -> Option<ResponseCodec<usize>> {
-        let decode = |bytes: Bytes| usize::from_str(str::from_utf8(&bytes).ok()?).ok();
-        Some(ResponseCodec::with(
-            |count| count.to_string().into(),
-            decode,
-        ))
-    }
+/// Returns a factory for a state machine that a test has prepared, and that needs no repair.
+pub fn prepared<M: Send>(machine: M) -> impl FnMut() -> M + Send {
+    let mut machine = Some(machine);
+    move || machine.take().expect("the test expects no repair")
 }
 
 /// Waits until `condition` returns a value. Panics after `BOUND`.
@@ -172,7 +180,9 @@ impl Group {
         machine: Journal,
         adjust: impl Fn(Builder<Journal>) -> Builder<Journal>,
     ) {
-        let replica = adjust(self.builder(id)).start(machine).expect("it starts");
+        let replica = adjust(self.builder(id))
+            .start(prepared(machine))
+            .expect("it starts");
         self.replicas[id as usize - 1] = Some(replica);
     }
 
@@ -234,7 +244,7 @@ pub fn response<R, E>(pending: little_raft::Pending<Committed<R>, E>) -> Result<
 }
 
 /// Stops replicas, and waits until their storages and addresses can be used again.
-pub fn stop<M: StateMachine>(replicas: impl IntoIterator<Item = Replica<M>>) {
+pub fn stop<M: RawStateMachine>(replicas: impl IntoIterator<Item = Replica<M>>) {
     let ends: Vec<_> = replicas.into_iter().map(|it| it.stop()).collect();
     for end in ends {
         let _it_may_have_failed_before = outcome(end);

@@ -6,8 +6,9 @@ use std::fs;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft::{Builder, Replica, StateMachine};
+use little_raft::{Builder, Replica};
 
 use super::proxy::Proxy;
 use super::{Bound, Dir, Journal, members, outcome, timing, until};
@@ -42,11 +43,11 @@ impl Group {
         }
     }
 
-    pub fn start<M: StateMachine>(&self, id: u64, machine: M) -> Replica<M> {
+    pub fn start<M: RawStateMachine>(&self, id: u64, machine: M) -> Replica<M> {
         self.start_with(id, machine, |builder| builder)
     }
 
-    pub fn start_with<M: StateMachine>(
+    pub fn start_with<M: RawStateMachine>(
         &self,
         id: u64,
         machine: M,
@@ -56,10 +57,10 @@ impl Group {
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing())
-            .snapshot_entries(20)
+            .options(|it| it.snapshot_entries = 20)
             // A new leader first assumes that the slow replica is reachable, and would keep the log for it.
             .held_log_max(0)
-            .snapshot_rate(2 * STATE_BYTES)
+            .options(|it| it.snapshot_rate = Some(2 * STATE_BYTES))
             .adjust(|config| {
                 config.message_bytes_max = 128 << 10;
                 config.cache_bytes_max = 1 << 20;
@@ -70,7 +71,9 @@ impl Group {
             STRAGGLER => builder.listen(self.straggler_listens.clone()),
             _ => builder,
         };
-        adjust(builder).start(machine).expect("it starts")
+        adjust(builder)
+            .start_any(super::prepared(machine))
+            .expect("it starts")
     }
 
     /// Waits until the newest snapshot is saved. Until then the replica takes no other one, and the positions of its
@@ -103,7 +106,7 @@ impl Group {
     }
 }
 
-pub fn leader<M: StateMachine>(replicas: &[&Replica<M>]) -> usize {
+pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
     until("a leader", || {
         let leads = |it: &&Replica<M>| it.status().state == State::Leader;
         replicas.iter().position(leads)
@@ -121,7 +124,7 @@ pub fn fill(group: &Group, pair: [Replica<Journal>; 2]) -> [Replica<Journal>; 2]
     let mut saved = [BTreeSet::new(), BTreeSet::new()];
     for count in 1..=COMMANDS as usize {
         let command = format!("{count} {filling}");
-        assert_eq!(outcome(pair[0].propose(command)), Ok(count));
+        assert_eq!(outcome(pair[0].propose(command.into())), Ok(count));
         for (replica, saved) in pair.iter().zip(&mut saved) {
             let seen = outcome(replica.read(|journal| journal.commands.len()));
             assert_eq!(seen, Ok(count));

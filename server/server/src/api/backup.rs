@@ -124,9 +124,7 @@ impl Write for Cut<'_> {
 mod tests {
     use std::sync::Arc;
 
-    use little_raft::Position;
-    use little_raft::state_machine::LibraryState;
-    use little_raft::{Entry, StateMachine};
+    use little_raft::raw::{DurableStateMachine, LibraryState, Position};
     use little_raft_api::etcdserverpb::PutRequest;
     use tokio::sync::Semaphore;
     use tonic::codegen::tokio_stream::StreamExt;
@@ -144,7 +142,7 @@ mod tests {
             ..PutRequest::default()
         }));
         let position = Position::new(1, 1);
-        let stored = store.apply(Entry::new(position, 0, &put));
+        let stored = store.execute(position, 0, &put);
         stored.expect("there is room");
         let committed = store.commit(position, &LibraryState::default());
         committed.expect("memory doesn't fail");

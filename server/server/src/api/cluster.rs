@@ -1,8 +1,7 @@
 //! The Cluster service: it lists the members and changes them.
 
-use little_raft::ReplicaId;
-use little_raft::members::{Member as GroupMember, Role};
-use little_raft::{MemberChange, Status as ReplicaStatus};
+use little_raft::cluster::{Member as GroupMember, MemberChange, ReplicaId, Role};
+use little_raft::status::Status as ReplicaStatus;
 use little_raft_api::etcdserverpb::cluster_server::Cluster;
 use little_raft_api::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,

@@ -90,7 +90,7 @@ fn watched_pages(api: Arc<Api>) -> Router {
 
 /// Returns the page of metrics. It takes a millisecond to write, and everybody may ask for it. So requests wait for one thread.
 fn metrics_page<S: Send + Sync + 'static>(
-    source: fn(&S) -> (&Metrics, little_raft::Status),
+    source: fn(&S) -> (&Metrics, little_raft::status::Status),
 ) -> MethodRouter<Arc<S>> {
     let queue = Arc::new(Queue::new(1));
     get(async move |State(state): State<Arc<S>>, request: Request| {

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use little_raft::ReplicaId;
-use little_raft::members::Role;
+use little_raft::cluster::{ReplicaId, Role};
 use little_raft::status::State;
 use little_raft_api::ETCD_VERSION;
 use little_raft_api::etcdserverpb::alarm_request::AlarmAction;
@@ -216,7 +215,10 @@ fn check_downgrade(version: &str) -> Result<(), Status> {
 }
 
 /// Returns the part of the status that a replica has with or without data.
-pub(super) fn standing(status: &little_raft::Status, header: ResponseHeader) -> StatusResponse {
+pub(super) fn standing(
+    status: &little_raft::status::Status,
+    header: ResponseHeader,
+) -> StatusResponse {
     let mut errors = Vec::new();
     if status.leader.is_none() {
         errors.push("etcdserver: no leader".to_owned());

@@ -1,6 +1,6 @@
 //! The members as clients see them: what the group knows of each, and the attributes that each has published.
 
-use little_raft::members::Role;
+use little_raft::cluster::Role;
 use little_raft_api::etcdserverpb::Member;
 
 use super::Api;
@@ -19,11 +19,11 @@ impl Api {
         self.listed(&self.node.status().members)
     }
 
-    pub(super) fn listed(&self, members: &[little_raft::members::Member]) -> Vec<Member> {
+    pub(super) fn listed(&self, members: &[little_raft::cluster::Member]) -> Vec<Member> {
         members.iter().map(|it| self.member(it)).collect()
     }
 
-    fn member(&self, member: &little_raft::members::Member) -> Member {
+    fn member(&self, member: &little_raft::cluster::Member) -> Member {
         let id = member.id.0;
         let attributes = self.reader.attributes();
         // The name of an initial member is known before that member has published it, as in etcd.

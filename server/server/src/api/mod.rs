@@ -39,8 +39,8 @@ use std::time::SystemTime;
 
 use axum::Router;
 use axum::http::HeaderMap;
-use little_raft::ReplicaId;
-use little_raft::builtin::Tls;
+use little_raft::cluster::ReplicaId;
+use little_raft::config::Tls;
 use little_raft_api::election::election_server::ElectionServer;
 use little_raft_api::etcdserverpb::ResponseHeader;
 use little_raft_api::etcdserverpb::auth_server::AuthServer;

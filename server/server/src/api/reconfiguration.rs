@@ -4,10 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use little_raft::ReplicaId;
-use little_raft::Status as ReplicaStatus;
-use little_raft::builtin::who_listens;
-use little_raft::members::{Member, Role};
+use little_raft::cluster::{Member, ReplicaId, Role};
+use little_raft::internals::who_listens;
+use little_raft::status::Status as ReplicaStatus;
 use tonic::Status;
 
 use super::Api;

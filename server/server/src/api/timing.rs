@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft::{MemberChange, Timing as Timeouts};
+use little_raft::config::Timing as Timeouts;
 use little_raft_api::group::timing_server::Timing;
 use little_raft_api::group::{GetTimingRequest, SetTimingRequest, TimingResponse};
 use tonic::{Request, Response, Status};
@@ -35,8 +35,7 @@ impl Timing for Api {
             election: chosen(request.election_ns, now.election_ns),
         };
         config::check_group_timing(timing).map_err(Status::invalid_argument)?;
-        let change = MemberChange::new().set_timing(timing);
-        self.node.change_members(change).await?;
+        self.node.set_timing(timing).await?;
         tracing::info!(heartbeat = ?timing.heartbeat, election = ?timing.election, "the group's timing was changed");
         Ok(Response::new(self.timing_now()))
     }

@@ -2,8 +2,8 @@
 //!
 //! The command line is left out: it may have secrets, and this page needs no login. So is the memory of Go's runtime.
 
-use little_raft::status::{Follower, State};
-use little_raft::{ReplicaId, Status};
+use little_raft::cluster::ReplicaId;
+use little_raft::status::{Follower, State, Status};
 use rustix::process::{Resource, getrlimit};
 use serde_json::{Map, Value, json};
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
-use little_raft::{ReplicaId, Status as ReplicaStatus};
+use little_raft::cluster::ReplicaId;
+use little_raft::status::Status as ReplicaStatus;
 use little_raft_api::NO_DATA;
 use little_raft_api::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
 use little_raft_api::etcdserverpb::{
@@ -25,7 +26,7 @@ use crate::views::Views;
 /// The state that requests to a witness use.
 pub struct Witness {
     /// The replica.
-    pub replica: little_raft::Witness,
+    pub replica: little_raft::Replica<little_raft::cluster::Witness>,
     /// The names of other members, as far as they are known.
     pub names: BTreeMap<ReplicaId, String>,
     /// The metrics of all that it does.
@@ -42,7 +43,7 @@ impl Maintenance for Witness {
     ) -> Result<Response<StatusResponse>, Status> {
         let status = self.status();
         let header = ResponseHeader {
-            cluster_id: self.replica.cluster_id(),
+            cluster_id: self.replica.status().cluster_id,
             member_id: status.id.0,
             revision: 0,
             raft_term: status.term,

@@ -8,8 +8,11 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use little_raft::state_machine::{LibraryState, Stager};
-use little_raft::{Entry, Position, StateMachine};
+use little_raft::Context;
+use little_raft::internals::to_unix_nanos;
+use little_raft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine, Stager,
+};
 use little_raft_archive::time::Utc;
 use little_raft_archive::{Archive, Moment, WallClock, WorkDir};
 use little_raft_cli::progress;
@@ -76,27 +79,35 @@ fn describe(burst: &Burst) -> String {
     format!("  {time}: {what}; the moment before is --revision {before}\n")
 }
 
-fn cause(entry: Entry<'_>) -> Cause {
-    match Command::decode(entry.command.clone()).map(|it| it.kind) {
+fn cause(command: Bytes) -> Cause {
+    match Command::decode(command).map(|it| it.kind) {
         Ok(Some(Kind::LeaseRevoke(_) | Kind::ExpireLease(_))) => Cause::Lease,
         _ => Cause::Request,
     }
 }
 
-impl StateMachine for Watched {
+impl RawStateMachine for Watched {
+    type Kind = Durable;
+    type Command = Bytes;
     type Response = ();
     type Snapshot = StoreView;
 
-    fn apply(&mut self, entry: Entry<'_>) {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<()> {
         let before = self.store.revision();
         // A rejected command deletes nothing, and a failure of the store fails the next commit.
-        drop(self.store.apply(entry));
-        let (keys, time) = (self.store.deleted_after(before), self.clock.at(entry.time));
+        drop(self.store.apply(command.clone(), context)?);
+        let (keys, time) = (
+            self.store.deleted_after(before),
+            self.clock.at(to_unix_nanos(context.time)),
+        );
         if time >= self.since
-            && let Some(command) = Burst::new(cause(entry), &keys, time, before)
+            && let Some(command) = Burst::new(cause(command), &keys, time, before)
         {
             self.bursts.add(command);
         }
+        Ok(())
     }
 
     fn snapshot(&self) -> io::Result<StoreView> {
@@ -106,12 +117,14 @@ impl StateMachine for Watched {
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         self.store.restore(snapshot)
     }
+}
 
+impl DurableStateMachine for Watched {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         self.store.commit(upto, library)
     }
 
-    fn durable(&self) -> Option<(Position, LibraryState)> {
+    fn durable(&self) -> (Position, LibraryState) {
         self.store.durable()
     }
 

@@ -7,7 +7,7 @@ use std::io::{self, BufReader, Read, Seek, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use little_raft::{Snapshot, StateMachine};
+use little_raft::raw::{RawStateMachine, Snapshot};
 use little_raft_cli::progress;
 use sha2::{Digest, Sha256};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{fs, thread};
 
 use clap::Args;
-use little_raft::{Snapshot, StateMachine};
+use little_raft::raw::{RawStateMachine, Snapshot};
 use little_raft_archive::args::MomentArgs;
 use little_raft_archive::time::Utc;
 use little_raft_archive::{Archive, ArchiveError, HistoryId, Moment, Past, WorkDir};

@@ -14,10 +14,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use little_raft::recovery::{Restoration, restore_group};
-use little_raft::{ReplicaId, StateMachine};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::DurableStateMachine;
 use little_raft_archive::args::AccessArgs;
 use little_raft_archive::{Branch, HistoryId, WorkDir};
+use little_raft_tools::restore::{Restoration, restore_group};
 
 use super::bump::{self, BUMP, BUMP_MAX};
 use super::{Backup, BackupArgs, PastArgs, PastError};
@@ -122,7 +123,7 @@ pub enum RestoreError {
     Store(#[from] StoreError),
     /// The log can't be created.
     #[error(transparent)]
-    Group(#[from] little_raft::error::RecoverError),
+    Group(#[from] little_raft_tools::RecoverError),
 }
 
 /// A restored member, which can be started.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use little_raft::ReplicaId;
+use little_raft::cluster::ReplicaId;
 use little_raft::storage::Identity;
 
 use super::spelling::{is_same, is_same_place, usual};

@@ -1,10 +1,10 @@
 //! The events in Chinese, with the same facts as their English text.
 
+use little_raft::cluster::{Member, Role};
 use little_raft::error::StopReason;
-use little_raft::event::{Campaign, Event, IgnoreReason, RaftEvent, StepDown, VoteRefusal};
 use little_raft::heal::Repair;
-use little_raft::members::{Member, Role};
-use little_raft::status::State;
+use little_raft::internals::{Campaign, IgnoreReason, StepDown, VoteRefusal};
+use little_raft::status::{Event, RaftEvent, State};
 
 /// Returns what has happened, without the replica. An event without a sentence here stays English.
 pub fn sentence(event: &Event) -> String {

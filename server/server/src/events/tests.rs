@@ -1,9 +1,10 @@
 use std::sync::Arc;
 
-use little_raft::Position;
+use little_raft::cluster::{Member, Membership, Role};
 use little_raft::error::{GroupLostEntries, StopReason};
-use little_raft::event::{Campaign, IgnoreReason, Stage, StepDown};
-use little_raft::members::{Member, Membership, Role};
+use little_raft::internals::{Campaign, IgnoreReason, StepDown};
+use little_raft::raw::Position;
+use little_raft::status::Stage;
 
 use super::*;
 

@@ -1,8 +1,8 @@
 //! The moments of a run that are shown in full: those around elections.
 
-use little_raft::event::{Campaign, Event, RaftEvent};
-use little_raft::record::TimedEvent;
-use little_raft::status::State;
+use little_raft::internals::Campaign;
+use little_raft::status::{Event, RaftEvent, State};
+use little_raft_tools::record::TimedEvent;
 
 /// The time before and after an election that is shown in full, in nanoseconds.
 const MARGIN: u64 = 2_000_000_000;

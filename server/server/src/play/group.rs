@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use little_raft::ReplicaId;
-use little_raft::event::RaftEvent;
-use little_raft::record::PlayError;
-use little_raft::record::playback::{Playback, Record};
-use little_raft::record::player::{Frame as Step, Input, Now, Outputs};
+use little_raft::cluster::ReplicaId;
+use little_raft::status::RaftEvent;
 use little_raft_page::frame::{Condition, Frame};
+use little_raft_tools::record::PlayError;
+use little_raft_tools::record::playback::{Playback, Record};
+use little_raft_tools::record::player::{Frame as Step, Input, Now, Outputs};
 
 use super::details::Details;
 use super::look::{self, Look, millis};

@@ -1,8 +1,9 @@
 //! From the algorithm to a replica on the page.
 
-use little_raft::record::player::{self, Now, Raft};
-use little_raft::{ReplicaId, status};
+use little_raft::cluster::ReplicaId;
+use little_raft::status;
 use little_raft_page::frame::{Condition, Follower, Log, Part, Replica, Timer};
+use little_raft_tools::record::player::{self, Now, Raft};
 
 use crate::views;
 

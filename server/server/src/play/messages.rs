@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::BytesMut;
-use little_raft::record::player::{Body, Format, Message, VoteKind};
-use little_raft::{Codec, ReplicaId};
+use little_raft::cluster::{Codec, ReplicaId};
 use little_raft_page::frame;
+use little_raft_tools::record::player::{Body, Format, Message, VoteKind};
 
 use super::look::millis;
 

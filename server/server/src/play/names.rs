@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use little_raft::record::playback::{Playback, Record};
-use little_raft::record::player::Frame as Step;
 use little_raft_page::frame::Recording;
+use little_raft_tools::record::playback::{Playback, Record};
+use little_raft_tools::record::player::Frame as Step;
 
 use crate::data_dir;
 

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use little_raft::record::playback::Record;
-use little_raft::record::{self, PlayError};
 use little_raft_page::frame::{Frame, Message, PageEvent, Recording, Text};
+use little_raft_tools::record::playback::Record;
+use little_raft_tools::record::{self, PlayError};
 
 use super::details::Details;
 use super::group::{FRAMES_MAX, Group};

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
-use little_raft::event::Event;
-use little_raft::record;
+use little_raft::status::Event;
 use little_raft_page::frame::{Condition, Frame, Recording, Replica, State};
+use little_raft_tools::record;
 
 use super::look::millis;
 

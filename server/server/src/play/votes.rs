@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::event::{Event, RaftEvent};
-use little_raft::record::TimedEvent;
-use little_raft::record::player::{self, Body, Message, VoteKind};
-use little_raft::status::State;
-use little_raft::{Position, ReplicaId};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::Position;
+use little_raft::status::{Event, RaftEvent, State};
 use little_raft_page::frame::Text;
+use little_raft_tools::record::TimedEvent;
+use little_raft_tools::record::player::{self, Body, Message, VoteKind};
 
 /// The votes of all elections.
 #[derive(Debug, Default)]

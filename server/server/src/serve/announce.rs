@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft::members::Member;
+use little_raft::cluster::Member;
 
 use crate::api::Api;
 use crate::command::MemberAttributes;

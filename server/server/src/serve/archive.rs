@@ -12,16 +12,16 @@ use crate::config::Config;
 use crate::store::Store;
 
 /// The log that each member keeps, so that the archive can catch up after a new election or a failure of its store. `docs/archive.md` states it.
-const LOG_BYTES: usize = 128 << 20;
+const LOG_BYTES: u64 = 128 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Lets a member with an archive keep a longer log.
 pub(super) fn keep_log(config: &Config, builder: Builder<Store>) -> Builder<Store> {
     match config.archive {
-        Some(_) => builder
-            .snapshot_entries(u64::MAX)
-            .snapshot_bytes(LOG_BYTES..=LOG_BYTES),
+        Some(_) => {
+            builder.options(|it| (it.retained_entries, it.retained_bytes) = (None, Some(LOG_BYTES)))
+        }
         None => builder,
     }
 }

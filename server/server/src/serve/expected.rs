@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use little_raft::Client;
-use little_raft::members::Member;
+use little_raft::cluster::Member;
 
 use crate::config::{Config, is_same_place};
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use little_raft::testing::Partition;
+use little_raft::internals::Partition;
 
 /// Ends this process when its parent ends. Even a parent killed with SIGKILL closes its end of the pipe. Nothing
 /// acknowledged is lost, as after SIGKILL. Until then, the parent can cut this replica off by a line.

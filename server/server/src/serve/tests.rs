@@ -2,9 +2,7 @@ use std::net::TcpListener;
 
 use bytes::Bytes;
 use clap::Parser;
-use little_raft::Entry;
-use little_raft::Position;
-use little_raft::state_machine::LibraryState;
+use little_raft::raw::{DurableStateMachine, LibraryState, Position};
 use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
 
 use super::*;
@@ -44,7 +42,7 @@ fn with_a_key(file: &File, key: &Bytes) -> Store {
         ..PutRequest::default()
     }));
     let before = Position::default();
-    store.apply(Entry::new(before, 0, &put)).unwrap();
+    store.execute(before, 0, &put).unwrap();
     store.commit(before, &LibraryState::default()).unwrap();
     store.flush().unwrap();
     store

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft::Position;
+use little_raft::raw::Position;
 
 use super::rights::AuthRefusal;
 use crate::data_dir;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use little_raft::state_machine::Question;
+use little_raft::raw::Question;
 use prost::Message;
 
 use super::{Reader, Store};

@@ -48,9 +48,12 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
-use little_raft::Position;
-use little_raft::state_machine::{LibraryState, Question, Stager};
-use little_raft::{Entry, StateMachine};
+use little_raft::Context;
+use little_raft::internals::to_unix_nanos;
+use little_raft::raw::{
+    Durable, DurableStateMachine, Encoding, LibraryState, Position, Question, RawStateMachine,
+    Stager,
+};
 use little_raft_api::etcdserverpb::response_op::Response;
 use little_raft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnResponse};
 use prost::Message;
@@ -261,24 +264,16 @@ impl Store {
         deleted.map(|(_, record)| record.key.clone()).collect()
     }
 
-    /// Makes everything committed durable, and removes what was compacted.
+    /// Applies an encoded command. `time` is that of its entry, in nanoseconds since 1970.
     ///
     /// # Errors
-    /// If the disk refuses.
-    pub fn flush(&self) -> Result<(), StoreError> {
-        maintenance::run(&self.reader.shared)
-    }
-
-    fn shared(&self) -> &Shared {
-        &self.reader.shared
-    }
-}
-
-impl StateMachine for Store {
-    type Response = Result<Applied, Refusal>;
-    type Snapshot = StoreView;
-
-    fn apply(&mut self, entry: Entry<'_>) -> Self::Response {
+    /// If the command is rejected, or the store has failed.
+    pub fn execute(
+        &mut self,
+        position: Position,
+        time: u64,
+        command: &Bytes,
+    ) -> Result<Applied, Refusal> {
         assert!(
             self.restored.is_none(),
             "a restored snapshot is committed before anything is applied to it"
@@ -292,20 +287,39 @@ impl StateMachine for Store {
             kind: Some(kind),
             limits,
             caller,
-        }) = Command::decode(entry.command.clone())
+        }) = Command::decode(command.clone())
         else {
-            let position = entry.position;
             let unknown = StoreError::UnknownCommand { position };
             return Err(shared.health().fail(unknown).into());
         };
         rights::permit(&state, &caller.unwrap_or_default(), &kind)?;
-        execute::apply(
-            &mut state,
-            &shared.disk,
-            entry.time,
-            kind,
-            Budget::new(limits),
-        )
+        execute::apply(&mut state, &shared.disk, time, kind, Budget::new(limits))
+    }
+
+    /// Makes everything committed durable, and removes what was compacted.
+    ///
+    /// # Errors
+    /// If the disk refuses.
+    pub fn flush(&self) -> Result<(), StoreError> {
+        maintenance::run(&self.reader.shared)
+    }
+
+    fn shared(&self) -> &Shared {
+        &self.reader.shared
+    }
+}
+
+impl RawStateMachine for Store {
+    type Kind = Durable;
+    type Command = Bytes;
+    type Response = Result<Applied, Refusal>;
+    type Snapshot = StoreView;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<Self::Response> {
+        let position = Position::new(context.index, context.term);
+        Ok(self.execute(position, to_unix_nanos(context.time), &command))
     }
 
     fn snapshot(&self) -> io::Result<StoreView> {
@@ -318,10 +332,16 @@ impl StateMachine for Store {
         self.begin_restore(snapshot)
     }
 
-    fn stager(&self) -> Option<Arc<dyn Stager>> {
-        Some(self.staging.clone()?)
+    fn answer(&self, question: &Question) -> Bytes {
+        self.lease_times(question)
     }
 
+    fn digest(&self) -> Option<u64> {
+        Some(self.shared().read().history.into())
+    }
+}
+
+impl DurableStateMachine for Store {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         if let Some(staging) = &self.staging {
             staging.remove_to(upto.index);
@@ -343,17 +363,13 @@ impl StateMachine for Store {
         Ok(())
     }
 
-    fn durable(&self) -> Option<(Position, LibraryState)> {
+    fn durable(&self) -> (Position, LibraryState) {
         let state = self.shared().read();
-        Some((state.durable.position, state.durable.library.clone()))
+        (state.durable.position, state.durable.library.clone())
     }
 
-    fn answer(&self, question: &Question) -> Bytes {
-        self.lease_times(question)
-    }
-
-    fn digest(&self) -> Option<u64> {
-        Some(self.shared().read().history.into())
+    fn stager(&self) -> Option<Arc<dyn Stager>> {
+        Some(self.staging.clone()?)
     }
 }
 

@@ -1,8 +1,7 @@
 //! The position that the store's file has reached: a record that changes in one transaction with the data.
 
 use bytes::Bytes;
-use little_raft::Position;
-use little_raft::state_machine::LibraryState;
+use little_raft::raw::{LibraryState, Position};
 
 use super::registry::Registry;
 

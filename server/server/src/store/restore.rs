@@ -3,8 +3,7 @@
 use std::io::{self, Read};
 use std::mem;
 
-use little_raft::Position;
-use little_raft::state_machine::LibraryState;
+use little_raft::raw::{LibraryState, Position};
 
 use super::Store;
 use super::disk::DiskWrite;
@@ -27,7 +26,7 @@ pub(super) enum Restored {
 
 impl Store {
     /// Replaces everything: by these records, oldest first, and by `point` with all that belongs to them. It takes effect
-    /// with the next commit, like [`restore`](little_raft::StateMachine::restore).
+    /// with the next commit, like [`restore`](little_raft::raw::{DurableStateMachine, RawStateMachine}::restore).
     ///
     /// # Errors
     /// If a record can't be read, or the disk refuses.

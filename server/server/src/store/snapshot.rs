@@ -6,7 +6,7 @@
 
 use std::io::{self, Read, Write};
 
-use little_raft::Snapshot;
+use little_raft::raw::Snapshot;
 
 use super::disk::DiskView;
 use super::point::Point;

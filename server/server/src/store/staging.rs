@@ -12,8 +12,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use little_raft::Position;
-use little_raft::state_machine::Stager;
+use little_raft::raw::{Position, Stager};
 
 use super::disk::Disk;
 use super::error::StoreError;

@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft::Position;
-use little_raft::state_machine::LibraryState;
+use little_raft::raw::{LibraryState, Position};
 
 use super::disk::{Disk, DiskView};
 use super::error::StoreError;

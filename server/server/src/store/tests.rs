@@ -20,9 +20,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft::Position;
-use little_raft::state_machine::LibraryState;
-use little_raft::{Entry, Snapshot, StateMachine};
+use little_raft::raw::{DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot};
 use little_raft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use little_raft_api::etcdserverpb::request_op::Request;
 use little_raft_api::etcdserverpb::{
@@ -43,7 +41,7 @@ struct Driven {
 
 impl Driven {
     fn new(store: Store) -> Self {
-        let index = store.durable().expect("the store is durable").0.index;
+        let index = store.durable().0.index;
         Self {
             store,
             index,
@@ -69,9 +67,7 @@ impl Driven {
     fn apply_command(&mut self, command: Bytes) -> Result<Answer, Refusal> {
         self.index += 1;
         let position = Position::new(self.index, 1);
-        self.store
-            .apply(Entry::new(position, self.time, &command))?
-            .answer()
+        self.store.execute(position, self.time, &command)?.answer()
     }
 
     fn commit(&mut self) {
@@ -363,7 +359,7 @@ fn p50_a_crash_at_any_step_loses_only_the_end_and_replay_restores_it() {
                 // A store without its thread drops what it hasn't flushed, as a crash would.
             }
             let mut driven = Driven::new(damage::open(&file).unwrap());
-            let (position, library) = driven.store.durable().unwrap();
+            let (position, library) = driven.store.durable();
             if position.index > 0 {
                 assert_eq!(
                     library.0,
@@ -581,7 +577,7 @@ fn a_crash_during_a_restore_leaves_the_old_state() {
         driven.reader().hash().unwrap(),
         source.reader().hash().unwrap()
     );
-    assert_eq!(driven.store.durable().unwrap().0, Position::new(77, 1));
+    assert_eq!(driven.store.durable().0, Position::new(77, 1));
 }
 
 #[test]
@@ -607,9 +603,7 @@ fn the_thread_writes_in_the_background_and_when_it_ends() {
 fn p58_an_unknown_command_ends_the_replica() {
     let mut driven = Driven::in_memory();
     let garbage = Bytes::from_static(&[0xff; 3]);
-    let answer = driven
-        .store
-        .apply(Entry::new(Position::new(1, 1), 0, &garbage));
+    let answer = driven.store.execute(Position::new(1, 1), 0, &garbage);
     assert_eq!(answer.map(drop), Err(Refusal::Corrupt));
     let error: io::Error = driven
         .store

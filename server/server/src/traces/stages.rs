@@ -2,18 +2,19 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use bytes::Bytes;
+use little_raft::Replica;
 use little_raft::error::ProposeError;
-use little_raft::{Replica, StateMachine, Stopwatch};
+use little_raft::internals::Stopwatch;
+use little_raft::raw::RawStateMachine;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::{Span, Tracer};
 
 use super::CallSpan;
 
 /// Proposes a command. If this task answers a traced call, each stage of the command becomes a span.
-pub(crate) async fn propose<M: StateMachine>(
+pub(crate) async fn propose<M: RawStateMachine>(
     replica: &Replica<M>,
-    command: Bytes,
+    command: M::Command,
 ) -> Result<M::Response, ProposeError> {
     let Some(call) = CallSpan::current() else {
         return replica.propose(command).await;

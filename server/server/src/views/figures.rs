@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use little_raft::event::Event;
+use little_raft::status::Event;
 use little_raft_page::frame::Figures;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -14,7 +14,7 @@ const TIMES_MAX: usize = 4096;
 pub struct Measured {
     begun: Option<(Instant, u64)>,
     flushes: u64,
-    /// In the order of [`Stage`](little_raft::event::Stage).
+    /// In the order of [`Stage`](little_raft::status::Stage).
     stages: [Vec<Duration>; 4],
     answered: Vec<Duration>,
     before: Option<Figures>,

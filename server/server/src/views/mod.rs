@@ -10,10 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use futures_util::{Stream, StreamExt};
-use little_raft::event::Event;
-use little_raft::members::{Member, Role};
-use little_raft::status::{Follower, State};
-use little_raft::{ReplicaId, Status};
+use little_raft::cluster::{Member, ReplicaId, Role};
+use little_raft::status::{Event, Follower, State, Status};
 use little_raft_page::frame::{self, Frame, Log, PageEvent, Part, Replica, Timer};
 use little_raft_page::moments::{Moments, now};
 use tokio::sync::{Notify, watch};

@@ -1,9 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::Position;
-use little_raft::state_machine::LibraryState;
-use little_raft::{Entry, Snapshot, StateMachine};
+use little_raft::raw::{DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot};
 use little_raft_api::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
 
 use super::hub::Hub;
@@ -34,7 +32,7 @@ impl Copy {
         self.index += 1;
         let position = Position::new(self.index, 1);
         let command = encode(command);
-        let applied = self.store.apply(Entry::new(position, 0, &command));
+        let applied = self.store.execute(position, 0, &command);
         applied.expect("it is right");
         self.commit();
     }

@@ -149,7 +149,7 @@ fn a_replica_listens_on_all_its_peer_urls() {
     block_on(count(&server));
     let heard = [first, second].map(|url| {
         let address = url.trim_start_matches("http://");
-        little_raft::builtin::who_listens(address, TIMEOUT, None).expect("it answers")
+        little_raft::internals::who_listens(address, TIMEOUT, None).expect("it answers")
     });
     assert_eq!(heard[0], heard[1]);
 }

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use little_raft::Position;
-use little_raft::state_machine::LibraryState;
-use little_raft::{Entry, Snapshot as _, StateMachine};
+use little_raft::raw::{
+    DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot as _,
+};
 use little_raft_api::authpb::Permission;
 use little_raft_api::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
@@ -72,7 +72,7 @@ fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
     let mut position = Position::new(0, 1);
     for command in commands {
         position.index += 1;
-        let applied = store.apply(Entry::new(position, 0, &encode(command)));
+        let applied = store.execute(position, 0, &encode(command));
         applied.expect("it is allowed");
     }
     let committed = store.commit(position, &LibraryState::default());

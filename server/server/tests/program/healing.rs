@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use little_raft::heal::{Damage, Healing};
-use little_raft::{Entry, StateMachine};
+use little_raft::raw::DurableStateMachine;
 use little_raft_api::etcdserverpb::PutRequest;
 use little_raft_server::command::command::Kind;
 use little_raft_server::store::{Store, encode};
@@ -123,13 +123,13 @@ fn a_store_that_differs_is_replaced_and_kept() {
     soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
     let mut store = Store::open(&data(&three[2]).join("store.redb")).expect("it is whole");
-    let (position, library) = store.durable().expect("it is durable");
+    let (position, library) = store.durable();
     let put = encode(Kind::Put(PutRequest {
         key: "key".into(),
         value: "only here".into(),
         ..PutRequest::default()
     }));
-    assert!(store.apply(Entry::new(position, 0, &put)).is_ok());
+    assert!(store.execute(position, 0, &put).is_ok());
     store.commit(position, &library).expect("it has room");
     drop(store);
 

@@ -4,9 +4,10 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::process::{Command, Output};
 
-use little_raft::builtin::MemoryCluster;
+use little_raft::cluster::MemoryCluster;
 use little_raft::error::StopReason;
-use little_raft::{Entry, Replica, StateMachine};
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::{Context, Replica};
 use little_raft_server::data_dir::log_dir;
 use little_raft_server::serve::ServeError;
 
@@ -16,14 +17,18 @@ use crate::common::Folder;
 /// A state machine that counts commands, and panics at an empty one.
 struct Fragile(u64);
 
-impl StateMachine for Fragile {
+impl RawStateMachine for Fragile {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: Entry<'_>) -> u64 {
-        assert!(!entry.command.is_empty());
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<u64> {
+        assert!(!command.is_empty());
         self.0 += 1;
-        self.0
+        Ok(self.0)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok(Vec::new())
@@ -36,10 +41,10 @@ impl StateMachine for Fragile {
 fn start(data_dir: &Path) -> Replica<Fragile> {
     let replica = Replica::builder(1).members([(1, "here")]);
     let replica = replica.cluster(MemoryCluster::new().link(1));
-    let replica = replica.timeout(std::time::Duration::from_secs(60));
+    let replica = replica.options(|it| it.timeout = std::time::Duration::from_secs(60));
     replica
         .data_dir(log_dir(data_dir))
-        .start(Fragile(0))
+        .start(|| Fragile(0))
         .expect("it starts")
 }
 
@@ -54,8 +59,8 @@ fn the_command_in_the_message_skips_that_entry_and_no_other() {
     let folder = Folder::new();
     let data_dir = folder.0.join("a member's data");
     let replica = start(&data_dir);
-    assert_eq!(replica.propose("one").wait(), Ok(1));
-    assert!(replica.propose("").wait().is_err());
+    assert_eq!(replica.propose("one".into()).wait(), Ok(1));
+    assert!(replica.propose("".into()).wait().is_err());
     drop(
         replica
             .status_when(|status| status.stopped.is_some())
@@ -72,5 +77,5 @@ fn the_command_in_the_message_skips_that_entry_and_no_other() {
     assert!(String::from_utf8_lossy(&refused.stderr).contains("has not stopped at entry"));
     let agreed = run(line);
     assert!(agreed.status.success(), "{message}: {agreed:?}");
-    assert_eq!(start(&data_dir).propose("two").wait(), Ok(2));
+    assert_eq!(start(&data_dir).propose("two".into()).wait(), Ok(2));
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 use little_raft_server::store::Store;
 
 use crate::model::Model;

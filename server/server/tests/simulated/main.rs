@@ -17,10 +17,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::Position;
+use little_raft::Context;
 use little_raft::error::ProposeError;
-use little_raft::state_machine::LibraryState;
-use little_raft::{Entry, StateMachine};
+use little_raft::internals::to_unix_nanos;
+use little_raft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
+};
 use little_raft_server::command::Command;
 use little_raft_server::command::command::Kind;
 use little_raft_server::serve::lessor::Lessor;
@@ -133,9 +135,15 @@ impl Simulated {
     }
 
     /// Applies a command to the store and to its model. It must end alike in both.
-    fn apply_to_both(&mut self, entry: Entry<'_>, command: Command) -> Result<Applied, Refusal> {
+    fn apply_to_both(&mut self, context: &Context, command: Command) -> Result<Applied, Refusal> {
         let (mut model, digest) = (Model::clone(&self.known.model(&self.store)), self.digest());
-        let (position, applied) = (entry.position, self.store.apply(entry));
+        let (position, time) = (
+            Position::new(context.index, context.term),
+            to_unix_nanos(context.time),
+        );
+        let applied = self
+            .store
+            .execute(position, time, &command.encode_to_vec().into());
         let (caller, kind) = (
             command.caller.unwrap_or_default(),
             command.kind.expect("it has one"),
@@ -172,14 +180,21 @@ impl Simulated {
     }
 }
 
-impl StateMachine for Simulated {
+impl RawStateMachine for Simulated {
+    type Kind = Durable;
+    type Command = Bytes;
     type Response = Result<Applied, Refusal>;
     type Snapshot = StoreView;
 
-    fn apply(&mut self, entry: Entry<'_>) -> Self::Response {
-        let time = entry.time;
-        let command = Command::decode(entry.command.clone()).expect("it was encoded");
-        let applied = self.apply_to_both(entry, command.clone())?;
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<Self::Response> {
+        let time = to_unix_nanos(context.time);
+        let command = Command::decode(command).expect("it was encoded");
+        let applied = match self.apply_to_both(context, command.clone()) {
+            Ok(applied) => applied,
+            rejected => return Ok(rejected),
+        };
         match command.kind {
             Some(Kind::LeaseGrant(granted)) => drop(self.granted.insert(granted.id, time)),
             Some(Kind::LeaseRevoke(revoked)) => drop(self.granted.remove(&revoked.id)),
@@ -196,7 +211,7 @@ impl StateMachine for Simulated {
             }
             _ => {}
         }
-        Ok(applied)
+        Ok(Ok(applied))
     }
     fn snapshot(&self) -> io::Result<StoreView> {
         self.store.snapshot()
@@ -206,6 +221,12 @@ impl StateMachine for Simulated {
         self.is_restored = true;
         self.store.restore(snapshot)
     }
+    fn digest(&self) -> Option<u64> {
+        self.store.digest()
+    }
+}
+
+impl DurableStateMachine for Simulated {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         self.store.commit(upto, library)?;
         self.commits += 1;
@@ -219,11 +240,9 @@ impl StateMachine for Simulated {
         );
         self.watchers.listen(self.commits, &model, is_restored)
     }
-    fn durable(&self) -> Option<(Position, LibraryState)> {
+
+    fn durable(&self) -> (Position, LibraryState) {
         self.store.durable()
-    }
-    fn digest(&self) -> Option<u64> {
-        self.store.digest()
     }
 }
 

@@ -2,9 +2,7 @@
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft::Position;
-use little_raft::state_machine::LibraryState;
-use little_raft::{Entry, StateMachine};
+use little_raft::raw::{DurableStateMachine, LibraryState, Position};
 use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
 use little_raft_server::command::{Caller, Command};
 use little_raft_server::store::{
@@ -78,7 +76,7 @@ fn apply(u: &mut Unstructured<'_>) -> Result<()> {
         let (encoded, request) = (Bytes::from(encoded), range(u)?);
         let position = Position::new(index, 1);
         within(STORE_BYTES, || {
-            drop(store.apply(Entry::new(position, 1, &encoded)));
+            drop(store.execute(position, 1, &encoded));
             let committed = store.commit(position, &LibraryState::default());
             drop(store.reader().range(&request));
             committed

@@ -5,9 +5,7 @@ use std::path::{Path, PathBuf};
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft::Position;
-use little_raft::state_machine::LibraryState;
-use little_raft::{Entry, Snapshot, StateMachine};
+use little_raft::raw::{DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot};
 use little_raft_api::etcdserverpb::RangeRequest;
 use little_raft_server::store::{Store, encode};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
@@ -27,7 +25,7 @@ fn fill(u: &mut Unstructured<'_>, store: &mut Store) -> Result<()> {
     for index in 1..=u.int_in_range(1..=COMMANDS_MAX as u64)? {
         let encoded = encode(command(u)?);
         let position = Position::new(index, 1);
-        drop(store.apply(Entry::new(position, 1, &encoded)));
+        drop(store.execute(position, 1, &encoded));
         let committed = store.commit(position, &LibraryState(Bytes::from_static(b"library")));
         committed.expect("it knows all commands");
     }

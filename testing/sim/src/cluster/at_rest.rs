@@ -2,9 +2,10 @@
 
 use std::fmt::Debug;
 
+use little_raft::cluster::ReplicaId;
 use little_raft::error::StopReason;
+use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft::{ReplicaId, StateMachine};
 use little_raft_core::Config;
 
 use super::either::Either;
@@ -12,7 +13,7 @@ use super::lost_data::DataLoss;
 use super::world::{Due, World};
 use crate::clock::MILLI;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the newest leader, unless one of its members knows a later term. Others may know one by a forged message, and nobody
     /// tells them if their addition was lost.
     pub(super) fn leader(&self) -> Option<u64> {

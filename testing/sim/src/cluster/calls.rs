@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::StateMachine;
 use little_raft::error::{ProposeError, UnknownCause};
+use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::ledger::{Ledger, Life};
@@ -40,7 +40,7 @@ impl Call {
     }
 }
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the circumstances of a call to this replica now, if it runs.
     pub(super) fn call(&self, id: u64) -> Option<Call> {
         let seat = self.seats.get(&id)?;

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::engine::Answer;
-use little_raft::engine::{EngineInput, SessionCommand, Submission, Waiter};
+use little_raft::Pending;
 use little_raft::error::{ProposeError, ReadError, UnknownCause};
-use little_raft::{Bytes, Committed, Once, Pending, Session, StateMachine};
+use little_raft::raw::{Bytes, RawStateMachine};
+use little_raft::request::{Once, Session};
 use little_raft_core::{Codec, EntryKind};
+use little_raft_engine::{Answer, EngineInput, SessionCommand, Submission, Waiter};
 
 use super::calls::{Call, check_order};
 use super::history::History;
@@ -30,16 +31,12 @@ pub(super) fn sessions_max(random: &mut Random) -> usize {
 }
 
 /// An operation without an answer yet.
-pub(super) enum Operation<M: StateMachine> {
+pub(super) enum Operation<M: RawStateMachine> {
     Command {
         tag: u64,
         /// The only term in which it may be applied.
         term: Option<u64>,
         pending: Pending<M::Response, ProposeError>,
-    },
-    Together {
-        tags: Vec<u64>,
-        pending: Pending<Committed<Vec<M::Response>>, ProposeError>,
     },
     Once {
         tag: u64,
@@ -56,7 +53,7 @@ pub(super) enum Operation<M: StateMachine> {
 }
 
 /// All operations, and what is known from their answers.
-pub(super) struct Clients<M: StateMachine> {
+pub(super) struct Clients<M: RawStateMachine> {
     pub(super) open: Vec<Operation<M>>,
     ledger: SharedLedger,
     pub(super) history: History,
@@ -95,7 +92,7 @@ pub(super) struct Counts {
     pub(super) retries: u64,
 }
 
-impl<M: StateMachine<Response: Debug>> Clients<M> {
+impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     pub(super) fn new(ledger: SharedLedger, sessions_max: usize) -> Self {
         Self {
             open: Vec::new(),
@@ -122,12 +119,11 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> EngineInput<Probe<M>> {
-        let has_sessions = M::response_codec().is_some();
+        let has_sessions = M::RESPONSE_ENCODING.is_some();
         let (event, operation) = match random.below(10) {
             0..=1 if random.chance(500) => return self.read_newest(),
             0..=1 if random.chance(300) => self.ask_leader(),
             0..=1 => self.read_by_token(random),
-            2 => self.together(random, call, workload),
             3..=6 if has_sessions => self.once(random, workload),
             _ => {
                 let hasty = call.lasting(Duration::from_millis(random.between(1, 500)));
@@ -203,25 +199,6 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
         (EngineInput::Propose(proposal), operation)
     }
 
-    fn together(
-        &mut self,
-        random: &mut Random,
-        call: Call,
-        workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> (EngineInput<Probe<M>>, Operation<M>) {
-        let tags: Vec<u64> = (0..random.between(1, 4)).map(|_| self.tag()).collect();
-        self.calls.insert(tags[0], call);
-        let commands = tags.iter().map(|tag| tagged(*tag, &workload(random)));
-        let commands: Vec<Bytes> = commands.collect();
-        let (answer, pending) = Answer::new();
-        let waiter = Waiter::Responses(answer);
-        let proposal = Submission::new(EntryKind::Commands, commands.to_bytes(), waiter);
-        (
-            EngineInput::Propose(proposal),
-            Operation::Together { tags, pending },
-        )
-    }
-
     /// Returns a command with a session, which may be one to try again, or a request for a new session.
     fn once(
         &mut self,
@@ -248,7 +225,7 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
             }
         };
         let (answer, pending) = Answer::new();
-        let payload = SessionCommand::Once(once, EntryKind::Command, command.clone());
+        let payload = SessionCommand::Once(once, command.clone());
         let waiter = Waiter::Response(answer);
         let proposal = Submission::new(EntryKind::Session, payload.to_bytes(), waiter);
         let operation = Operation::Once {
@@ -281,13 +258,6 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
                     self.check_term(tag, term);
                 }
                 Err(error) => self.failed(&[tag], error),
-            },
-            Operation::Together { tags, pending } => match pending.wait() {
-                Ok(committed) => {
-                    let pairs = tags.iter().zip(&committed.response);
-                    pairs.for_each(|(tag, response)| self.applied(*tag, response));
-                }
-                Err(error) => self.failed(&tags, error),
             },
             Operation::Once {
                 tag,
@@ -428,11 +398,10 @@ impl<M: StateMachine<Response: Debug>> Clients<M> {
     }
 }
 
-impl<M: StateMachine> Operation<M> {
+impl<M: RawStateMachine> Operation<M> {
     fn is_ready(&self) -> bool {
         match self {
             Self::Command { pending, .. } | Self::Once { pending, .. } => pending.is_ready(),
-            Self::Together { pending, .. } => pending.is_ready(),
             Self::Register(pending) => pending.is_ready(),
             Self::Newest(_, _, pending) => pending.is_ready(),
             Self::Ask(_, pending) => pending.is_ready(),

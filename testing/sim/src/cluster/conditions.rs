@@ -2,9 +2,10 @@
 
 use std::fmt::Debug;
 
+use little_raft::Pending;
+use little_raft::cluster::{Member, Membership, Role};
 use little_raft::error::MembersError;
-use little_raft::members::{Member, Membership, Role};
-use little_raft::{Pending, StateMachine};
+use little_raft::raw::RawStateMachine;
 
 use super::world::World;
 
@@ -17,7 +18,7 @@ pub(super) struct Change {
     pub(super) pending: Pending<Membership, MembersError>,
 }
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn note_members(&mut self, now: &Membership) {
         let learns = |it: &Member| it.role == Some(Role::Learner) && !it.promote_when_caught_up;
         let met = [

@@ -4,11 +4,11 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use little_raft::engine::Answer;
-use little_raft::engine::{EngineInput, ReadTask, Submission, Wait};
+use little_raft::Pending;
 use little_raft::error::{ProposeError, ReadError};
+use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft::{Pending, StateMachine};
+use little_raft_engine::{Answer, EngineInput, ReadTask, Submission, Wait};
 
 use super::probe::Probe;
 use super::world::{Due, World};
@@ -36,7 +36,7 @@ pub trait Duties: Send {
 pub(super) type Finder<M> = Arc<dyn Fn(&M) -> Box<dyn Duties> + Send + Sync>;
 
 /// A leader on duty. It ends with its replica: what the duties keep open would otherwise change the disk under the next start.
-pub(super) struct OnDuty<M: StateMachine> {
+pub(super) struct OnDuty<M: RawStateMachine> {
     term: u64,
     found: Option<Pending<Box<dyn Duties>, ReadError>>,
     duties: Option<Box<dyn Duties>>,
@@ -45,7 +45,7 @@ pub(super) struct OnDuty<M: StateMachine> {
 
 struct Find<M>(Finder<M>, Answer<Box<dyn Duties>, ReadError>);
 
-impl<M: StateMachine> ReadTask<Probe<M>> for Find<M> {
+impl<M: RawStateMachine> ReadTask<Probe<M>> for Find<M> {
     fn run(self: Box<Self>, machine: &Probe<M>, _: u64) {
         self.1.send(Ok(self.0(machine.machine())));
     }
@@ -57,7 +57,7 @@ impl<M: StateMachine> ReadTask<Probe<M>> for Find<M> {
     }
 }
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Lets each leader do what is due.
     pub(super) fn attend(&mut self) {
         let Some(finder) = self.finder.clone() else {
@@ -129,7 +129,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
     }
 }
 
-impl<M: StateMachine> OnDuty<M> {
+impl<M: RawStateMachine> OnDuty<M> {
     fn look(&mut self, time: u64) {
         if let Some(found) = self.found.take_if(|found| found.is_ready()) {
             self.duties = found.wait().ok();

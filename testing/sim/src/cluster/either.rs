@@ -4,13 +4,15 @@ use std::fmt::Debug;
 use std::io::{self, Read};
 use std::marker::PhantomData;
 
-use little_raft::engine::{EngineInput, ReadTask};
+use little_raft::Context;
+use little_raft::cluster::Membership;
 use little_raft::error::{ProposeError, ReadError};
-use little_raft::members::Membership;
-use little_raft::state_machine::ResponseCodec;
-use little_raft::{Entry, StateMachine};
+use little_raft::raw::Bytes;
+use little_raft::raw::{Encoding, RawStateMachine};
 use little_raft_core::message::Body;
 use little_raft_core::{Config, Now, Raft};
+use little_raft_engine::raw::Kind;
+use little_raft_engine::{EngineInput, ReadTask};
 
 use super::checks::Durable;
 use super::disk::SimDisk;
@@ -20,11 +22,11 @@ use super::progress::Progress;
 use super::replica::{Came, Part, Replica, Setup};
 use crate::random::Random;
 
-/// Takes the place of a witness's state machine, as [`little_raft::Witness`] does. The response type is that of the
+/// Takes the place of a witness's state machine, as [`little_raft::cluster::Witness`] does. The response type is that of the
 /// full replicas.
 pub(super) struct Bare<M>(PhantomData<fn(M)>);
 
-pub(super) enum Either<M: StateMachine<Response: Debug>> {
+pub(super) enum Either<M: RawStateMachine<Response: Debug>> {
     Full(Box<Replica<Probe<M>>>),
     Witness(Box<Replica<Bare<M>>>),
 }
@@ -39,7 +41,7 @@ macro_rules! each {
     };
 }
 
-impl<M: StateMachine<Response: Debug>> Either<M> {
+impl<M: RawStateMachine<Response: Debug>> Either<M> {
     /// Starts a witness on this disk.
     pub(super) fn witness(
         disk: &SimDisk,
@@ -199,7 +201,7 @@ impl<M: StateMachine<Response: Debug>> Either<M> {
 }
 
 /// Returns the input for a witness's engine. Nobody can propose to a witness or read from it.
-fn for_witness<M: StateMachine<Response: Debug>>(
+fn for_witness<M: RawStateMachine<Response: Debug>>(
     input: EngineInput<Probe<M>>,
 ) -> Option<EngineInput<Bare<M>>> {
     Some(match input {
@@ -225,12 +227,17 @@ fn for_witness<M: StateMachine<Response: Debug>>(
     })
 }
 
-impl<M: StateMachine<Response: Debug>> StateMachine for Bare<M> {
+impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Bare<M> {
+    type Kind = Self;
+    type Command = Bytes;
     type Response = M::Response;
     type Snapshot = M::Snapshot;
 
-    fn apply(&mut self, entry: Entry<'_>) -> M::Response {
-        unreachable!("a witness applies nothing, not {}", entry.position)
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<M::Response>> = M::RESPONSE_ENCODING;
+
+    fn apply(&mut self, _: Bytes, context: &Context) -> io::Result<M::Response> {
+        unreachable!("a witness applies nothing, not {}", context.index)
     }
 
     fn snapshot(&self) -> io::Result<M::Snapshot> {
@@ -240,12 +247,8 @@ impl<M: StateMachine<Response: Debug>> StateMachine for Bare<M> {
     fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
         Err(io::Error::other("a witness has no state"))
     }
+}
 
-    fn response_codec() -> Option<ResponseCodec<M::Response>> {
-        M::response_codec()
-    }
-
-    fn is_witness() -> bool {
-        true
-    }
+impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Bare<M> {
+    const IS_WITNESS: bool = true;
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use little_raft::Timing;
+use little_raft::config::Timing;
 use little_raft_core::Config;
 
 use crate::clock::{MICRO, MILLI};

@@ -2,13 +2,13 @@
 
 use std::fmt::Debug;
 
-use little_raft::StateMachine;
 use little_raft::cluster::Message;
+use little_raft::raw::RawStateMachine;
 use little_raft_core::Codec;
 
 use super::world::{Due, World};
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Notes an event before it happens. Other events are noted where they happen.
     pub(super) fn note(&mut self, due: &Due) {
         let (now, journal) = (self.now, &mut self.journal);

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::engine::Answer;
-use little_raft::engine::{ChangeRequest, EngineInput};
-use little_raft::{ReplicaId, StateMachine};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::RawStateMachine;
 use little_raft_core::message::{Body, RequestVote, VoteKind};
 use little_raft_core::{Change, Input, Position, Role};
+use little_raft_engine::{Answer, ChangeRequest, EngineInput};
 
 use super::conditions;
 use super::disk::Failure;
@@ -17,7 +17,7 @@ use super::fault::Fault;
 use super::world::{Due, World, address};
 use crate::clock::{HOUR, MILLI, SECOND};
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn next_fault(&mut self) {
         if !self.is_rough {
             return;

@@ -3,15 +3,16 @@
 use std::fmt::Debug;
 use std::path::PathBuf;
 
-use little_raft::engine::{MissingState, SnapshotRefused, SourceWanted};
-use little_raft::{ReplicaId, StateMachine};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::RawStateMachine;
+use little_raft_engine::{MissingState, SnapshotRefused, SourceWanted};
 
 use super::disk::MACHINE_DIR;
 use super::either::Either;
 use super::lost_data::{DataLoss, SNAPSHOTS_DIR, survives};
 use super::world::World;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Removes the snapshots and the state machine's files. The other members may be in any condition: this one forgets no promise.
     pub(super) fn lose_state(&mut self, id: u64) {
         let members = self.members();

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::engine::EngineInput;
-use little_raft::members::Role;
-use little_raft::{ReplicaId, StateMachine, Timing};
+use little_raft::cluster::{ReplicaId, Role};
+use little_raft::config::Timing;
+use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Input};
+use little_raft_engine::EngineInput;
 
 use super::fault::Fault;
 use super::world::World;
@@ -21,7 +22,7 @@ const PATIENT: Timing = Timing {
     election: Duration::from_millis(600),
 };
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// ```text
     ///   leader, new    are a majority of the new voters
     ///   old, third     are a majority of the old voters, and never hear that `new` takes the place of `old`

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::{Due, World};
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Repairs only a part of the group, and checks that it commits without the others. They may have entries that this
     /// part lacks.
     pub(super) fn repair_half(&mut self) -> Result<(), Violation> {
@@ -130,7 +130,11 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
 
     fn shortest_log(&self, well: &[u64]) -> u64 {
         let members = self.checks.members();
-        let belongs = |id: &&u64| members.member(little_raft::ReplicaId(**id)).is_some();
+        let belongs = |id: &&u64| {
+            members
+                .member(little_raft::cluster::ReplicaId(**id))
+                .is_some()
+        };
         let running = well.iter().filter(belongs);
         let running = running.filter_map(|id| self.seats[id].running.as_ref());
         let lasts = running.map(|it| it.raft().durable());

@@ -5,11 +5,12 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::time::Duration;
 
-use little_raft::engine::{Answer, ChangeRequest, EngineInput};
+use little_raft::Pending;
+use little_raft::cluster::{Membership, ReplicaId};
 use little_raft::error::MembersError;
-use little_raft::members::Membership;
-use little_raft::{Pending, ReplicaId, StateMachine};
+use little_raft::raw::RawStateMachine;
 use little_raft_core::Change;
+use little_raft_engine::{Answer, ChangeRequest, EngineInput};
 use little_raft_wal::DamagedDirectory;
 
 use super::disk::{MACHINE_DIR, SimDisk};
@@ -20,7 +21,7 @@ use crate::clock::MILLI;
 /// A request that is not answered yet.
 pub(super) type Renewal = Pending<Membership, MembersError>;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Asks any other member to let this damaged one only learn.
     pub(super) fn ask_for_renewal(&mut self, id: u64) {
         let Some(by) = self.other_member(id).filter(|_| self.renewal.is_none()) else {

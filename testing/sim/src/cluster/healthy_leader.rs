@@ -3,13 +3,13 @@
 
 use std::fmt::Debug;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::World;
 use crate::report::Violation;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Lets a replica of a group at rest be away for some election timeouts, and come back. The leader must stay.
     pub(super) fn keep_the_leader(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.leader() else {

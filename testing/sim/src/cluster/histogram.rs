@@ -3,21 +3,26 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
-use little_raft::state_machine::ResponseCodec;
-use little_raft::{Entry, StateMachine};
+use little_raft::Context;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 
 /// Counts how often each byte was proposed, and answers with the new count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram(pub BTreeMap<u8, u64>);
 
-impl StateMachine for Histogram {
+impl RawStateMachine for Histogram {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: Entry<'_>) -> u64 {
-        let count = self.0.entry(entry.command[0]).or_default();
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<u64>> = Some(Encoding::MESSAGE_PACK);
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<u64> {
+        let count = self.0.entry(command[0]).or_default();
         *count += 1;
-        *count
+        Ok(*count)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         let pairs = self.0.iter();
@@ -31,9 +36,6 @@ impl StateMachine for Histogram {
         let pairs = bytes.chunks(9).map(|pair| (pair[0], count(pair)));
         self.0 = pairs.collect();
         Ok(())
-    }
-    fn response_codec() -> Option<ResponseCodec<u64>> {
-        Some(ResponseCodec::new())
     }
     fn digest(&self) -> Option<u64> {
         let fold = |sum: u64, (byte, count): (&u8, &u64)| {

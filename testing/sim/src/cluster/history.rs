@@ -107,7 +107,7 @@ fn told(mut violation: little_raft_history::Violation) -> Violation {
 
 #[cfg(test)]
 mod tests {
-    use little_raft::Bytes;
+    use little_raft::raw::Bytes;
 
     use super::super::ledger::{Applied, Life};
     use super::*;
@@ -124,7 +124,7 @@ mod tests {
             digest: None,
             by: Life { id: 1, start: 1 },
         };
-        ledger.record((5, 0), applied);
+        ledger.record(5, applied);
         let mut history = History::default();
         history.called(1);
         history.now = 10;

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::World;
@@ -12,7 +12,7 @@ use crate::report::Violation;
 /// The time within which the others must commit something.
 const WITHOUT_NANOS: u64 = 10 * SECOND;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Hangs the disk of one replica of a group that is at rest and can lose any replica.
     pub(super) fn hang_a_disk(&mut self) -> Result<(), Violation> {
         let members = self.members();

@@ -6,7 +6,8 @@
 
 use std::fmt::Debug;
 
-use little_raft::{ReplicaId, StateMachine};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::RawStateMachine;
 
 use super::checks::Image;
 use super::disk::SimDisk;
@@ -20,7 +21,7 @@ const PATIENCE: u64 = 20 * SECOND;
 /// Longer than an initial member without data waits for others that don't answer.
 const LATE: u64 = 12 * SECOND;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Lets all replicas but one lose something, in some runs.
     pub(super) fn leave_one_copy(&mut self) -> Result<(), Violation> {
         let kinds = [Fault::OlderCopy, Fault::WipedMajority];

@@ -3,15 +3,15 @@
 
 use std::fmt::Debug;
 
-use little_raft::engine::Answer;
-use little_raft::engine::{EngineInput, TransferRequest};
-use little_raft::{ReplicaId, StateMachine};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::RawStateMachine;
+use little_raft_engine::{Answer, EngineInput, TransferRequest};
 
 use super::fault::Fault;
 use super::world::World;
 use crate::report::Violation;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Leads a group at rest through these steps. Random faults hardly ever take them all.
     pub(super) fn replace_what_is_read(&mut self) -> Result<(), Violation> {
         let is_allowed = self.faults.allows(Fault::LateRead) && !self.may_lose_contact();

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft::{Bytes, Position};
+use little_raft::raw::{Bytes, Position};
 
 use crate::report::Violation;
 
 /// The most characters of a command that a violation shows.
 const SHOWN_MAX: usize = 60;
 
-/// The place of a command: the index of its entry, and its number in the entry.
-pub(super) type Place = (u64, u32);
+/// The index of the entry of a command.
+pub(super) type Place = u64;
 
 /// A replica from one of its starts to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,7 +73,7 @@ impl Ledger {
                 let (known, new) = (known.by, new.by);
                 let text = format!(
                     "{what}, at {}: {known} applied it after {first}, and {new} after {second}",
-                    shown(place)
+                    place
                 );
                 self.violate("state machine safety", text);
             }
@@ -81,7 +81,7 @@ impl Ledger {
         }
         if let Some(before) = self.places.insert(new.tag, place) {
             let (command, by) = (readable(&new.command), new.by);
-            let (before, again) = (shown(before), shown(place));
+            let (before, again) = (before, place);
             let text = format!("{by} applied {command} at {before}, and again at {again}");
             self.violate("applied once", text);
         }
@@ -101,7 +101,7 @@ impl Ledger {
                  something, or restoring does",
                 known.by,
                 readable(&known.command),
-                shown(*place)
+                place
             );
             self.violate("snapshots are whole", text);
         }
@@ -110,20 +110,20 @@ impl Ledger {
     /// Returns the last index with a command.
     pub(super) fn last(&self) -> u64 {
         let last = self.applied.last_key_value();
-        last.map_or(0, |((index, _), _)| *index)
+        last.map_or(0, |(index, _)| *index)
     }
 
     /// Returns the indices and numbers of all commands in their order.
     pub(super) fn commands(&self) -> impl Iterator<Item = (u64, u64)> {
         let applied = self.applied.iter();
-        applied.map(|((index, _), (_, applied))| (*index, applied.tag))
+        applied.map(|(index, (_, applied))| (*index, applied.tag))
     }
 
     /// Returns where a command was applied, and its response.
     pub(super) fn find(&self, tag: u64) -> Option<(Position, &str)> {
         let place = self.places.get(&tag)?;
         let (_, Applied { term, response, .. }) = self.applied.get(place)?;
-        Some((Position::new(place.0, *term), response))
+        Some((Position::new(*place, *term), response))
     }
 
     /// Returns a command in readable form, if it was applied.
@@ -131,11 +131,7 @@ impl Ledger {
         let place = self.places.get(&tag);
         let known = place.and_then(|place| Some((place, self.applied.get(place)?)));
         known.map_or("a command".into(), |(place, (_, applied))| {
-            format!(
-                "the command {} at {}",
-                readable(&applied.command),
-                shown(*place)
-            )
+            format!("the command {} at {}", readable(&applied.command), place)
         })
     }
 
@@ -162,14 +158,6 @@ impl Applied {
         }
         let differ = self.digest.and(new.digest).is_some() && self.digest != new.digest;
         differ.then(|| format!("after {ours} the states of two replicas differ ({cause})"))
-    }
-}
-
-/// Returns where a command is in the log.
-fn shown((index, number): Place) -> String {
-    match number {
-        0 => format!("index {index}"),
-        _ => format!("index {index}, as command {} of it", number + 1),
     }
 }
 

@@ -5,8 +5,8 @@ use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
-use little_raft::members::Membership;
-use little_raft::{ReplicaId, StateMachine};
+use little_raft::cluster::{Membership, ReplicaId};
+use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Member, Raft};
 
 use super::damage::Damage;
@@ -40,7 +40,7 @@ pub(super) enum DataLoss {
     Replaced(u64),
 }
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Whether a file of this replica is damaged.
     pub(super) fn is_rotten(&self, id: u64) -> bool {
         matches!(&self.data_loss, Some(DataLoss::Rotten(rotten, _)) if *rotten == id)

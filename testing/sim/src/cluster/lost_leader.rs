@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::calls::Call;
 use super::fault::Fault;
@@ -16,7 +16,7 @@ const COMMANDS: u64 = 4;
 /// The time of each command. Slow disks and split votes may need several elections.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Takes the leader from a group at rest while the others have commands. Only a snapshot may hide the outcome of one.
     pub(super) fn lose_the_leader(&mut self) -> Result<(), Violation> {
         let can_be_spared = |leader: &u64| self.checks.are_enough(|it| it != *leader);

@@ -5,14 +5,13 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 
-use little_raft::StateMachine;
-use little_raft::recovery::Recovery;
-use little_raft::recovery::{Around, recover_group_around};
+use little_raft::raw::RawStateMachine;
+use little_raft_tools::recover::{Around, Recovery, recover_group_around};
 
 use super::disk::Failure;
 use super::world::World;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn lose_majority(&mut self) {
         let Some(survivor) = self.survivor() else {
             return;

@@ -59,7 +59,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::RangeInclusive;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 pub use self::disk::SimDisk;
 pub use self::duties::Duties;
@@ -147,7 +147,7 @@ impl std::error::Error for Failed {}
 /// that lack something, and mistakes of the library. If the state machine has a [`digest`], its state is compared after
 /// every command. Otherwise only the responses are compared.
 ///
-/// [`digest`]: StateMachine::digest
+/// [`digest`]: RawStateMachine::digest
 ///
 /// # Errors
 /// The first run with a violation, with as few kinds of faults and as little time as possible. Its text ends with the command
@@ -155,11 +155,12 @@ impl std::error::Error for Failed {}
 ///
 /// ```
 /// # use std::io::{self, Read};
-/// # use little_raft::{Entry, StateMachine};
+/// # use little_raft::Context;
+/// # use little_raft::raw::RawStateMachine;
 /// #[derive(Default)]
 /// struct Counter(u64);
 ///
-/// impl StateMachine for Counter {
+/// impl RawStateMachine for Counter {
 ///     type Response = u64;
 ///     type Snapshot = Vec<u8>;
 ///     fn apply(&mut self, entry: Entry<'_>) -> u64 {
@@ -186,11 +187,12 @@ impl std::error::Error for Failed {}
 /// ```
 /// # use std::io::{self, Read};
 /// # use std::time::SystemTime;
-/// # use little_raft::{Entry, StateMachine};
+/// # use little_raft::Context;
+/// # use little_raft::raw::RawStateMachine;
 /// #[derive(Default)]
 /// struct Newest(Option<SystemTime>);
 ///
-/// impl StateMachine for Newest {
+/// impl RawStateMachine for Newest {
 ///     type Response = Option<SystemTime>;
 /// #    type Snapshot = Vec<u8>;
 ///     fn apply(&mut self, _: Entry<'_>) -> Option<SystemTime> {
@@ -209,7 +211,7 @@ impl std::error::Error for Failed {}
 /// let failed = failed.expect_err("each replica has a clock of its own");
 /// assert!(failed.to_string().contains("not deterministic"));
 /// ```
-pub fn simulate<M: StateMachine<Response: Debug>>(
+pub fn simulate<M: RawStateMachine<Response: Debug>>(
     make: impl Fn() -> M,
     workload: impl FnMut(&mut Chance<'_>) -> Vec<u8>,
     seeds: RangeInclusive<u64>,
@@ -222,7 +224,7 @@ pub fn simulate<M: StateMachine<Response: Debug>>(
 ///
 /// # Errors
 /// The same as those of [`simulate`].
-pub fn simulate_durable<M: StateMachine<Response: Debug>>(
+pub fn simulate_durable<M: RawStateMachine<Response: Debug>>(
     make: impl Fn(&SimDisk) -> io::Result<M>,
     workload: impl FnMut(&mut Chance<'_>) -> Vec<u8>,
     seeds: RangeInclusive<u64>,

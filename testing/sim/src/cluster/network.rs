@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use little_raft::engine::{Answer, ChangeRequest, EngineInput, check_expected, may_be_expected};
+use little_raft::Pending;
+use little_raft::cluster::{Membership, ReplicaId};
 use little_raft::error::MembersError;
-use little_raft::members::Membership;
-use little_raft::{Pending, ReplicaId, StateMachine};
+use little_raft::raw::RawStateMachine;
 use little_raft_core::Change;
+use little_raft_engine::{Answer, ChangeRequest, EngineInput, check_expected, may_be_expected};
 use little_raft_net::{Addresses, Answered, Report};
 
 use super::fault::Fault;
@@ -51,7 +52,7 @@ impl Network {
     }
 }
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn has_addresses(&self) -> bool {
         self.faults.allows(Fault::Move)
     }

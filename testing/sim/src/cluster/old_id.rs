@@ -2,14 +2,15 @@
 
 use std::fmt::Debug;
 
-use little_raft::{ReplicaId, StateMachine};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::World;
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// ```text
     ///   lost     is wiped, and returns under its old id; only it has the newest entry
     ///   away     knows it by its old directory

@@ -3,14 +3,14 @@
 
 use std::fmt::Debug;
 
-use little_raft::StateMachine;
 use little_raft::cluster::Message;
+use little_raft::raw::RawStateMachine;
 use little_raft_core::message::Body;
 
 use super::fault::Fault;
 use super::world::{Due, World};
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Pauses this replica in some cases, if it begins a round of read confirmation by these messages.
     pub(super) fn pause_in_round(&mut self, id: u64, sends: &[Message]) {
         let rounds = sends.iter().filter_map(|message| match &message.body {

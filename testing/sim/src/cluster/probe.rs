@@ -2,11 +2,13 @@
 
 use std::fmt::Debug;
 use std::io::{self, Read};
+use std::time::SystemTime;
 
 use bytes::Bytes;
-use little_raft::state_machine::{LibraryState, Question, ResponseCodec};
-use little_raft::{Entry, Position, StateMachine};
+use little_raft::Context;
+use little_raft::raw::{Encoding, LibraryState, Position, Question, RawStateMachine};
 use little_raft_core::Codec;
+use little_raft_engine::raw::Kind;
 
 use super::disk::SimDisk;
 use super::ledger::{Applied, Life, SharedLedger};
@@ -19,22 +21,17 @@ pub(super) struct Probe<M> {
     machine: M,
     life: Life,
     ledger: SharedLedger,
-    /// The index of the last applied entry, and how many of its commands were applied.
-    index: u64,
-    count: u32,
     is_restored: bool,
     /// How the state is stored, if it is not in memory only.
     kept: Option<Stored>,
 }
 
-impl<M: StateMachine> Probe<M> {
+impl<M: RawStateMachine> Probe<M> {
     pub(super) fn new(machine: M, life: Life, ledger: SharedLedger) -> Self {
         Self {
             machine,
             life,
             ledger,
-            index: 0,
-            count: 0,
             is_restored: false,
             kept: None,
         }
@@ -59,38 +56,36 @@ pub(super) fn tagged(tag: u64, command: &[u8]) -> Bytes {
     [&tag.to_le_bytes(), command].concat().into()
 }
 
-impl<M: StateMachine<Response: Debug>> StateMachine for Probe<M> {
+impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
+    type Kind = Self;
+    type Command = Bytes;
     type Response = M::Response;
     type Snapshot = M::Snapshot;
 
-    fn apply(&mut self, entry: Entry<'_>) -> M::Response {
-        let index = entry.position.index;
-        self.count = if self.index == index {
-            self.count + 1
-        } else {
-            0
-        };
-        self.index = index;
-        let (place, term) = ((index, self.count), entry.position.term);
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<M::Response>> = M::RESPONSE_ENCODING;
+
+    fn apply(&mut self, tagged: Bytes, context: &Context) -> io::Result<M::Response> {
+        let (place, term) = (context.index, context.term);
         if std::mem::take(&mut self.is_restored) {
             let digest = self.machine.digest();
             self.ledger.open().compare(self.life, place, digest);
         }
-        let (tag, command) = entry.command.split_at(TAG_BYTES);
-        let tag = u64::from_le_bytes(tag.try_into().expect("split there"));
-        let command = entry.command.slice_ref(command);
-        let command = Entry::new(entry.position, entry.time, &command);
-        let response = self.machine.apply(command);
+        let tag = u64::from_le_bytes(*tagged.first_chunk().expect("it has a tag"));
+        let command = tagged.slice(TAG_BYTES..);
+        let response = self
+            .machine
+            .apply((M::COMMAND_ENCODING.decode)(&command)?, context)?;
         let applied = Applied {
             term,
             tag,
-            command: entry.command.slice(TAG_BYTES..),
+            command,
             response: format!("{response:?}"),
             digest: self.machine.digest(),
             by: self.life,
         };
         self.ledger.open().record(place, applied);
-        response
+        Ok(response)
     }
 
     fn snapshot(&self) -> io::Result<M::Snapshot> {
@@ -102,24 +97,12 @@ impl<M: StateMachine<Response: Debug>> StateMachine for Probe<M> {
         self.machine.restore(snapshot)
     }
 
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        match &mut self.kept {
-            Some(kept) => kept.commit(upto, library, &self.machine),
-            None => self.machine.commit(upto, library),
-        }
-    }
-
-    fn durable(&self) -> Option<(Position, LibraryState)> {
-        let kept = self.kept.as_ref().map(Stored::durable);
-        kept.or_else(|| self.machine.durable())
-    }
-
-    fn wake_at(&self) -> Option<u64> {
+    fn wake_at(&self) -> Option<SystemTime> {
         self.machine.wake_at()
     }
 
-    fn wake(&mut self, entry: Entry<'_>) {
-        self.machine.wake(entry);
+    fn wake(&mut self, context: &Context) {
+        self.machine.wake(context);
     }
 
     /// Tells how fresh the state must be.
@@ -127,11 +110,21 @@ impl<M: StateMachine<Response: Debug>> StateMachine for Probe<M> {
         question.index.to_bytes()
     }
 
-    fn response_codec() -> Option<ResponseCodec<M::Response>> {
-        M::response_codec()
-    }
-
     fn digest(&self) -> Option<u64> {
         self.machine.digest()
+    }
+}
+
+impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
+    fn commit(probe: &mut Self, upto: Position, library: &LibraryState) -> io::Result<()> {
+        match &mut probe.kept {
+            Some(kept) => kept.commit(upto, library, &probe.machine),
+            None => M::Kind::commit(&mut probe.machine, upto, library),
+        }
+    }
+
+    fn durable(probe: &Self) -> Option<(Position, LibraryState)> {
+        let kept = probe.kept.as_ref().map(Stored::durable);
+        kept.or_else(|| M::Kind::durable(&probe.machine))
     }
 }

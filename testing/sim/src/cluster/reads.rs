@@ -2,9 +2,11 @@
 
 use std::fmt::Debug;
 
-use little_raft::engine::{Answer, ReadTask, Wait};
+use little_raft::Pending;
+use little_raft::cluster::ReplicaId;
 use little_raft::error::ReadError;
-use little_raft::{Pending, ReplicaId, StateMachine};
+use little_raft::raw::RawStateMachine;
+use little_raft_engine::{Answer, ReadTask, Wait};
 
 use super::clients::Operation;
 use super::probe::Probe;
@@ -77,7 +79,7 @@ impl Read {
     }
 }
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Reads the local state, as `read_stale` does. The read must not be staler than it says.
     pub(super) fn read_stale(&mut self, id: u64) {
         // A leader counts as in contact since its election. Its disk may have delayed that after the votes arrived.

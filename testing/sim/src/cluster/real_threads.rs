@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::WalStorage;
+use little_raft::cluster::MemoryCluster;
 use little_raft::error::ProposeError;
+use little_raft::internals::WalStorage;
 use little_raft::{Pending, Replica};
 use little_raft_wal::Options;
 
@@ -31,8 +31,8 @@ fn start(disk: &SimDisk) -> Replica<Histogram> {
         .members([(1, "")])
         .storage(WalStorage::on(Arc::new(disk.clone()), "replica", options))
         .cluster(MemoryCluster::new().link(1))
-        .snapshot_entries(1000)
-        .start(Histogram::default())
+        .options(|it| it.snapshot_entries = 1000)
+        .start(Histogram::default)
         .expect("it starts after each power cut")
 }
 
@@ -41,8 +41,8 @@ fn propose_until_it_stops(replica: &Replica<Histogram>) -> u64 {
     let mut under_way: VecDeque<Pending<u64, ProposeError>> = VecDeque::new();
     let mut acknowledged = 0;
     loop {
-        if replica.stopped().is_none() {
-            under_way.resize_with(UNDER_WAY, || replica.propose(vec![0]));
+        if replica.status().stopped.is_none() {
+            under_way.resize_with(UNDER_WAY, || replica.propose(vec![0].into()));
         }
         match under_way.pop_front().map(Pending::wait) {
             Some(answer) => acknowledged = acknowledged.max(answer.unwrap_or(0)),

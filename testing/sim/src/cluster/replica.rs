@@ -8,21 +8,21 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use bytes::Bytes;
-use little_raft::builtin::WalStorage;
-use little_raft::cluster::Message;
-use little_raft::engine::{
-    Applier, ApplierConfig, ApplyWork, Begun, Engine, EngineConfig, EngineInput, FileWork, Files,
-    FullSnapshot, Job, Label, LogWork, LogWriter, Opening, PieceReader, ReadTask, Reading,
-    Recording, Source, SourceWanted, StoredPiece, save,
-};
+use little_raft::cluster::{Message, ReplicaId};
 use little_raft::error::StopReason;
-use little_raft::event::{Campaign, Event, RaftEvent};
-use little_raft::record::player::Player;
-use little_raft::status::State;
+use little_raft::internals::{Campaign, WalStorage};
+use little_raft::raw::RawStateMachine;
+use little_raft::status::{Event, RaftEvent, State};
 use little_raft::storage::{Base, Bootstrap, SnapshotFiles, Storage, Write};
-use little_raft::{ReplicaId, StateMachine};
 use little_raft_core::message::SnapshotOutcome;
 use little_raft_core::{Config, Entry, Input, Now};
+use little_raft_engine::storage::save;
+use little_raft_engine::{
+    Applier, ApplierConfig, ApplyWork, Begun, Engine, EngineConfig, EngineInput, FileWork, Files,
+    FullSnapshot, Job, Label, LogWork, LogWriter, Opening, PieceReader, ReadTask, Reading,
+    Recording, Source, SourceWanted, StoredPiece,
+};
+use little_raft_tools::record::player::Player;
 use little_raft_wal::Options;
 
 use super::checks::{Durable, Watched};
@@ -80,7 +80,7 @@ impl Setup {
     }
 }
 
-pub(super) struct Replica<M: StateMachine> {
+pub(super) struct Replica<M: RawStateMachine> {
     pub(super) engine: Engine<M>,
     log: LogWriter,
     files: Files,
@@ -167,7 +167,7 @@ pub(super) struct Came {
     pub(super) noted: Option<&'static str>,
 }
 
-impl<M: StateMachine> Replica<M> {
+impl<M: RawStateMachine> Replica<M> {
     /// Starts a replica on this disk.
     pub(super) fn start(
         disk: &SimDisk,
@@ -516,7 +516,9 @@ impl<M: StateMachine> Replica<M> {
     fn run_saver(&mut self) {
         if let Some((base, mut snapshot)) = self.saving.take() {
             let saved = save(&*self.snapshots, &base, &mut snapshot);
-            self.give(EngineInput::SnapshotSaved(saved.is_ok().then_some(base)));
+            self.give(EngineInput::SnapshotSaved(
+                saved.map(|()| base).map_err(|it| it.to_string().into()),
+            ));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::World;
@@ -12,7 +12,7 @@ use crate::report::Violation;
 /// How many commands a group at rest gets.
 const COMMANDS: u64 = 20;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Gives commands to the members of a group at rest. All must be applied: no fault explains another outcome.
     pub(super) fn serve_all(&mut self) -> Result<(), Violation> {
         let is_full = |id: &u64| !self.seats[id].setup.is_witness;

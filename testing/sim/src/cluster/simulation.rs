@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::disk::SimDisk;
 use super::duties::{Duties, Finder};
@@ -65,7 +65,7 @@ pub struct Simulation<'a, M> {
     finder: Option<Finder<M>>,
 }
 
-impl<'a, M: StateMachine<Response: Debug>> Simulation<'a, M> {
+impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     /// Takes the same as [`simulate`](crate::simulate).
     pub fn new(
         make: impl Fn() -> M + 'a,

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::mem;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::replica::Part;
 use super::world::{Due, World};
@@ -28,7 +28,7 @@ impl Standstill {
     }
 }
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn standstill(&mut self, id: u64) -> &mut Standstill {
         &mut self.seats.get_mut(&id).expect("it is seated").standstill
     }

@@ -1,9 +1,10 @@
 //! How replicas start on their disks, and which faults happen then.
 
+use little_raft_engine::raw::Kind;
 use std::fmt::Debug;
 use std::io;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 use little_raft_core::{Config, Now};
 
 use super::checks::Durable;
@@ -16,7 +17,7 @@ use super::standstill::Standstill;
 use super::world::{Due, World, time};
 use crate::clock::MILLI;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn start(&mut self, id: u64) {
         let seed = self.random.next();
         let Some(seat) = self.seats.get_mut(&id) else {
@@ -101,7 +102,7 @@ impl<M: StateMachine<Response: Debug>> World<'_, M> {
 
     fn machine(&self, id: u64, disk: &SimDisk) -> io::Result<Probe<M>> {
         let machine = (self.make)(disk)?;
-        let is_in_memory = machine.durable().is_none();
+        let is_in_memory = M::Kind::durable(&machine).is_none();
         let start = self.seats[&id].start;
         let machine = Probe::new(machine, Life { id, start }, self.ledger.clone());
         match self.seats[&id].setup.stored_every {

@@ -4,8 +4,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use little_raft::state_machine::LibraryState;
-use little_raft::{Position, Snapshot as _, StateMachine};
+use little_raft::raw::{LibraryState, Position, RawStateMachine, Snapshot as _};
 use little_raft_core::{Codec, DecodeError};
 use little_raft_wal::Disk;
 
@@ -25,7 +24,7 @@ pub(super) struct Stored {
 
 impl Stored {
     /// Restores `machine` from the disk.
-    pub(super) fn open<M: StateMachine>(
+    pub(super) fn open<M: RawStateMachine>(
         disk: SimDisk,
         every: u64,
         machine: &mut M,
@@ -57,7 +56,7 @@ impl Stored {
         self.stored.clone()
     }
 
-    pub(super) fn commit<M: StateMachine>(
+    pub(super) fn commit<M: RawStateMachine>(
         &mut self,
         upto: Position,
         library: &LibraryState,

@@ -3,12 +3,12 @@
 
 use std::fmt::Debug;
 
-use little_raft::StateMachine;
+use little_raft::raw::RawStateMachine;
 
 use super::world::{Due, World};
 use crate::clock::{MICRO, MILLI, SECOND};
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// First the network to the leader is slow. So answers from before the cut arrive after it.
     pub(super) fn strand_leader(&mut self) {
         let Some(id) = self.leader() else {

@@ -3,14 +3,15 @@
 
 use std::fmt::Debug;
 
-use little_raft::{ReplicaId, StateMachine};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::{Due, World};
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// ```text
     ///   first    has everything, leads again after a restart, and fails
     ///   second   was cut off, and is behind

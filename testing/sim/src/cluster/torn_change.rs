@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use little_raft::StateMachine;
-use little_raft::members::{Member, Membership, Role};
+use little_raft::cluster::{Member, Membership, Role};
+use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::{Due, World};
 use crate::clock::{MILLI, SECOND};
 use crate::random::Random;
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Plans a partition if this leader has begun a joint change.
     pub(super) fn endanger_change(&mut self, leader: u64) {
         if !self.is_rough || !self.faults.allows(Fault::TornChange) {

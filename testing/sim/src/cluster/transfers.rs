@@ -2,10 +2,11 @@
 
 use std::fmt::Debug;
 
-use little_raft::engine::Answer;
-use little_raft::engine::{EngineInput, TransferRequest};
+use little_raft::Pending;
+use little_raft::cluster::ReplicaId;
 use little_raft::error::TransferError;
-use little_raft::{Pending, ReplicaId, StateMachine};
+use little_raft::raw::RawStateMachine;
+use little_raft_engine::{Answer, EngineInput, TransferRequest};
 
 use super::world::{Due, World};
 use crate::clock::MILLI;
@@ -13,7 +14,7 @@ use crate::clock::MILLI;
 /// A leadership transfer without an answer yet, and the replica that was asked for it.
 pub(super) type Handover = (u64, Pending<ReplicaId, TransferError>);
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Asks this replica to transfer leadership, perhaps to a replica that can't lead.
     pub(super) fn hand_over(&mut self, id: u64) {
         let (answer, pending) = Answer::new();

@@ -3,7 +3,8 @@
 
 use std::fmt::Debug;
 
-use little_raft::{ReplicaId, StateMachine};
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::RawStateMachine;
 use little_raft_core::Now;
 
 use super::checks::Durable;
@@ -15,13 +16,13 @@ use crate::clock::{Clock, MILLI, SECOND};
 use crate::report::Violation;
 
 /// The replica that runs on the copy.
-pub(super) struct Twin<M: StateMachine<Response: Debug>> {
+pub(super) struct Twin<M: RawStateMachine<Response: Debug>> {
     running: Either<M>,
     clock: Clock,
     until: u64,
 }
 
-impl<M: StateMachine<Response: Debug>> World<'_, M> {
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Copies the disk of this replica and starts the copy. There is one copy at a time.
     pub(super) fn start_twin(&mut self, id: u64) {
         if self.twin.is_some() {

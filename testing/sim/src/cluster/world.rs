@@ -5,15 +5,16 @@ use std::fmt::Debug;
 use std::io;
 use std::time::Duration;
 
-use little_raft::cluster::{Message, cluster_id};
-use little_raft::engine::{ApplierConfig, EngineConfig, EngineInput};
+use little_raft::cluster::{Member, Message, ReplicaId};
+use little_raft::config::Timing;
 use little_raft::error::StopReason;
-use little_raft::members::Member;
-use little_raft::record::playback::{self, Record};
+use little_raft::internals::cluster_id;
+use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft::storage::Bootstrap;
-use little_raft::{ReplicaId, StateMachine, Timing};
 use little_raft_core::{Entry, Input, Leases, Now};
+use little_raft_engine::{ApplierConfig, EngineConfig, EngineInput};
+use little_raft_tools::record::playback::{self, Record};
 
 use super::calls::Call;
 use super::checks::{Checks, Durable, Step};
@@ -84,7 +85,7 @@ pub(super) enum Due {
 }
 
 /// A replica or the place of one. Its disk outlives the process.
-pub(super) struct Seat<M: StateMachine<Response: Debug>> {
+pub(super) struct Seat<M: RawStateMachine<Response: Debug>> {
     pub(super) disk: SimDisk,
     /// The log that must be on its disk.
     pub(super) durable: Durable,
@@ -110,7 +111,7 @@ pub(super) struct Seat<M: StateMachine<Response: Debug>> {
     pub(super) last_words: String,
 }
 
-pub(super) struct World<'a, M: StateMachine<Response: Debug>> {
+pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) now: u64,
     pub(super) count: u64,
     pub(super) due: BTreeMap<(u64, u64), Due>,
@@ -169,7 +170,7 @@ pub(super) struct World<'a, M: StateMachine<Response: Debug>> {
     pub(super) reached: BTreeMap<&'static str, u64>,
 }
 
-impl<'a, M: StateMachine<Response: Debug>> World<'a, M> {
+impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     pub(super) fn new(
         seed: u64,
         options: &Options,
@@ -787,7 +788,7 @@ pub(super) fn address(id: u64) -> String {
 }
 
 /// Returns what the clocks of a replica show.
-pub(super) fn time<M: StateMachine<Response: Debug>>(now: u64, seat: &Seat<M>) -> Now {
+pub(super) fn time<M: RawStateMachine<Response: Debug>>(now: u64, seat: &Seat<M>) -> Now {
     Now {
         monotonic: seat.clock.shows(now),
         wall: now + seat.wall_offset,

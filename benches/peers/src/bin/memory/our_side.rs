@@ -3,10 +3,11 @@
 use std::io::{self, Read};
 use std::time::Duration;
 
-use little_raft::builtin::MemoryCluster;
-use little_raft::builtin::MemoryStorage;
+use little_raft::{Context, Replica};
+use little_raft::cluster::MemoryCluster;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::status::State;
-use little_raft::{Bytes, Entry, Replica, StateMachine};
+use little_raft::storage::MemoryStorage;
 
 use crate::Client;
 
@@ -60,12 +61,18 @@ impl Client for Leader {
 /// A machine that knows only how far it is.
 pub struct Machine(u64);
 
-impl StateMachine for Machine {
+impl RawStateMachine for Machine {
+    type Kind = InMemory;
+    type Command = Bytes;
     type Response = ();
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _: Entry<'_>) {
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<()> {
         self.0 += 1;
+Ok(())
     }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {

@@ -1,6 +1,6 @@
 //! Leases: when they end, and where they are kept.
 
-use little_raft::ReplicaId;
+use little_raft::cluster::ReplicaId;
 use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 
 use super::*;

@@ -22,7 +22,7 @@ fn apply_within(driven: &mut Driven, kind: Kind, limits: Option<Limits>) -> Resu
         .encode_to_vec(),
     );
     let position = Position::new(driven.index, 1);
-    let answer = driven.store.apply(Entry::new(position, 0, &command));
+    let answer = driven.store.execute(position, 0, &command);
     driven.commit();
     answer.map(drop)
 }
@@ -194,7 +194,7 @@ fn values_are_read_only_for_whoever_waits() {
     driven.store.flush().unwrap();
     let read = encode(txn(vec![], vec![Request::RequestRange(get("a", "b"))]));
     let position = Position::new(driven.index + 1, 1);
-    let applied = driven.store.apply(Entry::new(position, 0, &read)).unwrap();
+    let applied = driven.store.execute(position, 0, &read).unwrap();
     file.rot();
     let answer = applied.answer();
     assert_eq!(answer, Err(Refusal::Corrupt), "it is read only now");

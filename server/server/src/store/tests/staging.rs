@@ -82,7 +82,7 @@ fn the_file_that_arrives_becomes_the_store_also_after_a_restart() {
         drop(view);
 
         driven = reopen(driven, &folder);
-        assert_eq!(driven.store.durable().unwrap().0, AT);
+        assert_eq!(driven.store.durable().0, AT);
         driven.apply(put("later", "x")).unwrap();
         assert_eq!(keys(&reopen(driven, &folder)), 4);
     }

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use little_raft::Position;
-use little_raft::members::{Member, Membership};
+use little_raft::cluster::{Member, Membership};
+use little_raft::raw::Position;
 use little_raft::storage::{Base, Write};
 
 use super::Step;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::Position;
+use little_raft::raw::Position;
 use little_raft_core::ReplicaId;
 
 use super::Step;

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use little_raft::cluster::Membership;
 use little_raft::error::StorageError;
-use little_raft::members::Membership;
-use little_raft::storage::{Base, Bootstrap, LogReader, Opened, SnapshotFiles, Space, Write};
-use little_raft::{Position, Storage};
+use little_raft::raw::Position;
+use little_raft::storage::{
+    Base, Bootstrap, LogReader, Opened, SnapshotFiles, Space, Storage, Write,
+};
 use little_raft_core::{HardState, Identity, Restored};
 
 use super::restart::Kept;

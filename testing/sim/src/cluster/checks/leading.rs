@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::ReplicaId;
-use little_raft::cluster::Message;
-use little_raft::members::Membership;
+use little_raft::cluster::{Membership, Message, ReplicaId};
 use little_raft::status::State;
 use little_raft_core::message::{AppendOutcome, Body};
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
-use little_raft::Position;
+use little_raft::raw::Position;
 use little_raft::status::State;
 use little_raft::storage::Write;
 use little_raft_core::{Codec, Entry};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::Position;
+use little_raft::raw::Position;
 use little_raft::storage::Write;
 use little_raft_core::{Entry, Restored};
 

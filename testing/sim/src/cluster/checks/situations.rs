@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::cluster::Message;
+use little_raft::cluster::{Message, ReplicaId};
+use little_raft::raw::Position;
 use little_raft::status::State;
-use little_raft::{Position, ReplicaId};
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 
 use super::image::Image;

@@ -1,0 +1,68 @@
+//! The conversion of commands, responses and states to bytes.
+
+use std::io::{self, Read, Write};
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The nesting limit of commands and responses, which keeps decoding within a thread's stack.
+const MESSAGE_DEPTH_MAX: usize = 128;
+
+/// A pair of functions that convert a `T` to bytes and back.
+///
+/// The format must be the same on all replicas, and later versions must still decode it.
+///
+/// ```
+/// use std::io;
+///
+/// use little_raft::raw::Encoding;
+///
+/// const DECIMAL: Encoding<u64> = Encoding {
+///     encode: |number| Ok(number.to_string().into()),
+///     decode: |bytes| String::from_utf8_lossy(bytes).parse().map_err(io::Error::other),
+/// };
+/// assert_eq!((DECIMAL.decode)(&(DECIMAL.encode)(&7)?)?, 7);
+/// # Ok::<(), io::Error>(())
+/// ```
+pub struct Encoding<T> {
+    /// Encodes a value.
+    pub encode: fn(&T) -> io::Result<Bytes>,
+    /// Decodes a value. It must return an error, and not panic, if the input is invalid.
+    pub decode: fn(&Bytes) -> io::Result<T>,
+}
+
+impl Encoding<Bytes> {
+    /// Passes bytes through without copying them.
+    pub const BYTES: Self = Self {
+        encode: |bytes| Ok(bytes.clone()),
+        decode: |bytes| Ok(bytes.clone()),
+    };
+}
+
+impl<T: Serialize + DeserializeOwned> Encoding<T> {
+    /// MessagePack with field names, as used by [`StateMachine`](crate::StateMachine).
+    pub const MESSAGE_PACK: Self = Self {
+        encode: |value| {
+            let mut bytes = Vec::new();
+            serialize(value, &mut bytes)?;
+            Ok(bytes.into())
+        },
+        decode: |bytes| deserialize(&bytes[..], MESSAGE_DEPTH_MAX),
+    };
+}
+
+/// Writes MessagePack in human-readable mode. Serde buffers tagged, untagged and flattened values,
+/// and always decodes the buffer in that mode, so the compact form of a type such as `SocketAddr`
+/// would not round-trip.
+pub(crate) fn serialize(value: &impl Serialize, out: impl Write) -> io::Result<()> {
+    let serializer = rmp_serde::Serializer::new(out).with_struct_map();
+    let written = value.serialize(&mut serializer.with_human_readable());
+    written.map_err(io::Error::other)
+}
+
+pub(crate) fn deserialize<T: DeserializeOwned>(input: impl Read, depth: usize) -> io::Result<T> {
+    let mut deserializer = rmp_serde::Deserializer::new(input).with_human_readable();
+    deserializer.set_max_depth(depth);
+    T::deserialize(&mut deserializer).map_err(io::Error::other)
+}

@@ -1,0 +1,280 @@
+//! The algorithm, joined to those who wait for its answers. This file has all that a replica does, and those beside it the details.
+
+mod leader_timers;
+mod setup;
+mod snapshots;
+mod users;
+
+use std::mem;
+
+use little_raft_core::message::Body;
+use little_raft_core::{
+    Apply, Codec, EntryKind, IgnoreReason, Input, Message, Now, Position, RaftEvent, ReplicaId,
+    Write,
+};
+
+use self::leader_timers::LeaderTimers;
+use crate::address_changes::AddressChanges;
+use crate::config::EngineConfig;
+use crate::error::Refused;
+use crate::event::explain;
+use crate::inputs::{EngineInput, TransferRequest};
+use crate::log_writer::LogWork;
+use crate::machine::applier::{Applied, ApplyWork, Batch};
+use crate::machine::digests::DigestCommand;
+use crate::machine::group_clock::GroupClock;
+use crate::observed::collector::EventCollector;
+use crate::outputs::{EngineOutputs, reason_to_stop};
+use crate::raw::RawStateMachine;
+use crate::recorded::RecordedRaft;
+use crate::snapshots::compaction::Compaction;
+use crate::snapshots::files::FileWork;
+use crate::snapshots::snapshot_sender::SnapshotSender;
+use crate::waiting::changes::Changes;
+use crate::waiting::deadlines::Deadlines;
+use crate::waiting::numbers::Numbers;
+use crate::waiting::proposals::Proposals;
+use crate::waiting::questions::Questions;
+use crate::waiting::reads::Reads;
+
+/// The algorithm and those who wait for it. The module's documentation says how to run one.
+pub struct Engine<M: RawStateMachine> {
+    /// The algorithm. Its inputs are recorded, so that `little-raft play` can show them later.
+    raft: RecordedRaft,
+    clock: GroupClock,
+    config: EngineConfig,
+
+    // The users who wait, and the deadlines of all of them.
+    proposals: Proposals<M::Response>,
+    reads: Reads<M>,
+    /// Calls of `Replica::ask_leader`.
+    questions: Questions,
+    changes: Changes,
+    transfers: Vec<TransferRequest>,
+    deadlines: Deadlines,
+    /// Numbers for all but users' commands: for questions, changes of members, and the library's own entries.
+    numbers: Numbers,
+
+    /// The term and its leader at the last look.
+    leadership: (u64, Option<ReplicaId>),
+    /// Set while this replica leads.
+    leader_timers: Option<LeaderTimers>,
+    /// The last replica that refused this one, as long as there is no leader.
+    refused: Option<Refused>,
+    /// The last index that the applier was given, and its last report.
+    applying: u64,
+    applied: Applied,
+    has_digests: bool,
+
+    address_changes: AddressChanges,
+    compaction: Compaction,
+    snapshot_sender: SnapshotSender,
+    events: EventCollector,
+    outputs: EngineOutputs<M>,
+}
+
+impl<M: RawStateMachine> Engine<M> {
+    /// Takes in one thing that happened. Any number of inputs may be given before the
+    /// [outputs](Self::take_outputs) are taken: what they have in common is then done once.
+    pub fn step(&mut self, now: Now, input: EngineInput<M>) {
+        let now = self.clock.tick(now);
+        match input {
+            EngineInput::Propose(submission) => self.propose(now, submission),
+            EngineInput::Read(task) => self.read(now, None, task),
+            EngineInput::ReadAtLeast(index, task) => self.read(now, Some(index), task),
+            EngineInput::Ask(question, answer) => self.ask_leader(now, question, answer),
+            EngineInput::ChangeMembers(change) => self.change_members(now, *change),
+            EngineInput::TransferLeadership(request) => self.transfer_leadership(now, request),
+            EngineInput::Applied(applied) => self.applied(now, applied),
+            EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
+            EngineInput::PieceStored(piece) => self.piece_stored(now, piece),
+            EngineInput::Reading(to, reading) => self.handle_reading(now, to, reading),
+            EngineInput::Found(id, address) => {
+                self.address_changes.found(now, &self.raft, id, address)
+            }
+            EngineInput::Refused(refused) => self.refused(refused),
+            EngineInput::Skip(command) => {
+                self.propose_own(now, EntryKind::Skip, command.to_bytes());
+            }
+            EngineInput::Raft(Input::Message(message)) => self.message(now, message),
+            EngineInput::Raft(input) => {
+                self.events.look_at_input(&input);
+                self.raft.step(now, input);
+            }
+        }
+    }
+
+    /// Does what is due at `now`; if nothing is, nothing. To be called after the inputs that came before that time.
+    pub fn wake(&mut self, now: Now) {
+        if now.monotonic < self.deadline() {
+            return;
+        }
+        let now = self.clock.tick(now);
+        self.raft.step(now, Input::Wake);
+        if self.questions.repeat_at() <= now.monotonic {
+            self.questions.repeat(now, &mut self.raft);
+        }
+        self.fire_leader_timers(now);
+        if self.address_changes.deadline(&self.raft) <= now.monotonic {
+            self.record_address_changes(now);
+        }
+        self.compact(now);
+    }
+
+    /// When something is [due](Self::wake), on the monotonic clock; `u64::MAX` for never.
+    pub fn deadline(&self) -> u64 {
+        let deadlines = [
+            self.raft.deadline(),
+            self.deadlines.earliest(),
+            self.proposals.send_at(&self.raft),
+            self.changes.send_at(&self.raft),
+            self.questions.repeat_at(),
+            self.leader_timers_due(),
+            self.address_changes.deadline(&self.raft),
+            self.snapshot_sender.deadline(),
+        ];
+        deadlines.into_iter().min().unwrap_or(u64::MAX)
+    }
+
+    /// Takes out all that has to be done after the inputs so far.
+    pub fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
+        let now = self.clock.tick(now);
+        self.notice_leader(now);
+        self.proposals
+            .send(now, &mut self.raft, &mut self.outputs.ended);
+        self.changes.send(now, &mut self.raft, &mut self.numbers);
+        self.reads.send(now, &mut self.raft);
+        self.pass_on_outputs(now);
+        self.proposals.note_times(now, &self.raft);
+        self.changes.look(now, &self.raft, &mut self.outputs.ended);
+        // Last, so that a wait whose outcome has just become known ends with that.
+        self.expire(now);
+        self.outputs.events = self.events.take(now, &self.raft, self.applied.index);
+        self.outputs.record = self.raft.take_record(now);
+        mem::take(&mut self.outputs)
+    }
+
+    /// Passes on what the algorithm asks for, and answers those whom its answers concern.
+    fn pass_on_outputs(&mut self, now: Now) {
+        let raft = self.raft.outputs(now);
+        self.outputs.messages.extend(raft.messages);
+        let files = raft.fetch.into_iter().map(FileWork::Fetch);
+        let pieces = raft.pieces.into_iter();
+        let pieces = pieces.map(|(from, piece)| FileWork::Piece(from, piece));
+        self.outputs.files = files.chain(pieces).collect();
+        self.send_snapshots(now, raft.snapshot_replies);
+        raft.events.into_iter().for_each(|it| self.event(now, it));
+        for (number, refusal) in raft.refused {
+            self.proposal_refused(now, number, refusal);
+        }
+        // In this order: an entry is in the log before it is committed, and a snapshot comes before the entries behind it.
+        if let Some(write) = raft.write {
+            self.write(write, raft.acknowledgement);
+        }
+        if let Some(base) = raft.install {
+            self.install(base);
+        }
+        self.apply(raft.apply);
+        for (ticket, index) in raft.reads {
+            self.read_answered(ticket, index);
+        }
+        for (number, answer) in raft.answers {
+            self.questions
+                .answered(number, answer, &mut self.outputs.ended);
+        }
+        raft.questions
+            .into_iter()
+            .for_each(|it| self.questions.add(it));
+        let ready = self.reads.ready(self.applying).map(ApplyWork::Read);
+        self.outputs.apply.extend(ready);
+        let ready = self.questions.ready(self.applying).map(ApplyWork::Question);
+        self.outputs.apply.extend(ready);
+    }
+
+    /// Gives new entries to the log writer. Those of this replica's own proposals are among them.
+    fn write(&mut self, write: Write, acknowledgement: Option<Box<Message>>) {
+        for entry in write.entries.iter() {
+            self.proposals.appended(entry);
+            self.changes.appended(entry);
+        }
+        self.outputs.write = Some(LogWork {
+            write,
+            acknowledgement,
+        });
+    }
+
+    /// Gives committed entries to the applier, with those who wait for them.
+    fn apply(&mut self, apply: Apply) {
+        let Some(last) = apply.last() else { return };
+        assert!(last > self.applying, "entry {last} is applied twice");
+        self.applying = last;
+        let last = Position::new(last, self.raft.term_at(last).unwrap_or(0));
+        let waiters = self.proposals.committed(last, &self.raft);
+        self.outputs
+            .apply
+            .push(ApplyWork::Batch(Batch { apply, waiters }));
+    }
+
+    fn applied(&mut self, now: Now, applied: Applied) {
+        self.applied = applied;
+        self.compaction.applied(applied.index, applied.bytes);
+        self.compaction.free_bytes = applied.free_bytes;
+        self.compaction.skipped = applied.skipped;
+        if let Some(report) = applied.digest_report {
+            let command = DigestCommand::Report(self.raft.config().id, report);
+            self.propose_own(now, EntryKind::Digest, command.to_bytes());
+        }
+        self.raft.step(now, Input::Applied(applied.index));
+        if let Some(durable) = applied.durable {
+            self.compaction.stored(durable);
+            self.compact(now);
+        }
+    }
+
+    fn message(&mut self, now: Now, message: Box<Message>) {
+        let (from, term) = (message.from, message.term);
+        let time = match &message.body {
+            Body::AppendEntries(append) => Some(append.time),
+            _ => None,
+        };
+        self.events.look_at_message(now, &self.raft, &message);
+        self.raft.step(now, Input::Message(message));
+        // Only now is it known whether the sender leads.
+        let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
+        if let Some(time) = time.filter(|_| is_leaders) {
+            self.clock.follow(time);
+        }
+    }
+
+    fn event(&mut self, now: Now, event: RaftEvent) {
+        match event {
+            RaftEvent::Matches(_) => self.compare_soon(now),
+            RaftEvent::Ignored(by, reason @ IgnoreReason::RecipientDirectoryId) => {
+                let reason = explain(reason).into();
+                self.refused(Refused { by, reason });
+            }
+            _ => {}
+        }
+        self.outputs.stop = self.outputs.stop.take().or(reason_to_stop(&event));
+        self.events.look_at_event(event);
+    }
+
+    fn refused(&mut self, refused: Refused) {
+        if self.raft.leader().is_none() {
+            self.refused = Some(refused);
+        }
+    }
+
+    /// Starts what depends on who leads, if that has changed.
+    fn notice_leader(&mut self, now: Now) {
+        let (term, leader) = (self.raft.term(), self.raft.leader());
+        if mem::replace(&mut self.leadership, (term, leader)) != (term, leader) {
+            self.refused.take_if(|_| leader.is_some());
+            let leads = leader == Some(self.raft.config().id);
+            self.leader_timers = leads.then(|| self.start_leader_timers(now));
+            self.proposals.leader_changed();
+            self.questions.repeat(now, &mut self.raft);
+            self.end_transfers();
+        }
+    }
+}

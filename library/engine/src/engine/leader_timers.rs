@@ -1,0 +1,96 @@
+//! The timers of a leader: by them it has the replicas compare digests, and wake their state machines.
+
+use std::mem;
+use std::time::Duration;
+
+use bytes::Bytes;
+use little_raft_core::{Codec, EntryKind, Input, Now, Proposal};
+
+use super::Engine;
+use crate::after;
+use crate::machine::digests::DigestCommand;
+use crate::raw::RawStateMachine;
+
+/// How long after a member has come back its state is compared. So one comparison serves several members.
+const COMPARE_AFTER: Duration = Duration::from_millis(500);
+/// Time after which a wake is proposed again, if it changed nothing: it may be lost, or not applied yet.
+const WAKE_AGAIN: Duration = Duration::from_millis(500);
+
+/// The timers of a leader. They end with the leader's term.
+pub(super) struct LeaderTimers {
+    /// When the next digests are taken; `u64::MAX` if the machine has none.
+    digest_at: u64,
+    /// Whether a member has come back since the last digests. Its state is compared even if nothing was applied.
+    has_member_back: bool,
+    /// The group's time for which a wake was proposed, and when it may be proposed again, on the monotonic clock.
+    woken: Option<(u64, u64)>,
+}
+
+impl LeaderTimers {
+    /// Returns when a wake for the group's time `at` is due, on the monotonic clock. The group's time is `ahead` of that.
+    fn wake_due(&self, at: Option<u64>, ahead: u64) -> u64 {
+        let Some(at) = at else { return u64::MAX };
+        let again = self.woken.filter(|(proposed, _)| *proposed == at);
+        // The difference of the clocks may be below zero: then it is a number near the greatest.
+        let due = (at as i128 - i128::from(ahead as i64)).clamp(0, i128::from(u64::MAX)) as u64;
+        due.max(again.map_or(0, |(_, again)| again))
+    }
+}
+
+impl<M: RawStateMachine> Engine<M> {
+    pub(super) fn start_leader_timers(&self, now: Now) -> LeaderTimers {
+        let digest_at = after(now, self.config.digest_interval);
+        LeaderTimers {
+            digest_at: if self.has_digests {
+                digest_at
+            } else {
+                u64::MAX
+            },
+            has_member_back: false,
+            woken: None,
+        }
+    }
+
+    /// Returns when [`fire_leader_timers`](Self::fire_leader_timers) has something to do.
+    pub(super) fn leader_timers_due(&self) -> u64 {
+        let due = |it: &LeaderTimers| {
+            it.digest_at
+                .min(it.wake_due(self.applied.wake_at, self.clock.ahead()))
+        };
+        self.leader_timers.as_ref().map_or(u64::MAX, due)
+    }
+
+    pub(super) fn fire_leader_timers(&mut self, now: Now) {
+        let Some(mut timers) = self.leader_timers.take() else {
+            return;
+        };
+        if timers.digest_at <= now.monotonic {
+            timers.digest_at = after(now, self.config.digest_interval);
+            if mem::take(&mut timers.has_member_back) || self.applied.is_comparison_due {
+                self.propose_own(now, EntryKind::Digest, DigestCommand::Take.to_bytes());
+            }
+        }
+        let wake_at = self.applied.wake_at;
+        if timers.wake_due(wake_at, self.clock.ahead()) <= now.monotonic {
+            timers.woken = wake_at.map(|at| (at, after(now, WAKE_AGAIN)));
+            // Its entry says the time to all replicas.
+            self.propose_own(now, EntryKind::Wake, Bytes::new());
+        }
+        self.leader_timers = Some(timers);
+    }
+
+    /// A member may come back with another state than it had, from a copy of its data directory.
+    pub(super) fn compare_soon(&mut self, now: Now) {
+        if let Some(timers) = self.leader_timers.as_mut().filter(|_| self.has_digests) {
+            timers.has_member_back = true;
+            timers.digest_at = timers.digest_at.min(after(now, COMPARE_AFTER));
+        }
+    }
+
+    /// Proposes an entry of the library's own. Nobody waits for its outcome: a later one takes the place of one that is lost.
+    pub(super) fn propose_own(&mut self, now: Now, kind: EntryKind, payload: Bytes) {
+        let proposal = Proposal::new(kind, crc32c::crc32c(&payload), payload);
+        let number = self.numbers.take();
+        self.raft.step(now, Input::Propose { number, proposal });
+    }
+}

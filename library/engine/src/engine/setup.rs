@@ -1,0 +1,92 @@
+//! How an engine begins, and what its runtime may look at.
+
+use little_raft_core::{Config, ConfigError, Input, Now, Raft, Restored};
+
+use super::*;
+
+impl<M: RawStateMachine> Engine<M> {
+    /// An engine that goes on from `restored`, with a machine that has applied up to `applied`, and snapshots at the
+    /// indices `saved` (oldest first).
+    ///
+    /// # Errors
+    /// When the algorithm refuses the configuration.
+    pub fn new(
+        config: Config,
+        engine: EngineConfig,
+        restored: Restored,
+        applied: u64,
+        saved: impl IntoIterator<Item = u64>,
+        now: Now,
+    ) -> Result<Self, ConfigError> {
+        let base = restored.base.position.index;
+        let compaction = Compaction::new(engine, &restored, applied, saved);
+        let newest = restored.tail.last().map_or(0, |entry| entry.time);
+        let snapshot_sender = SnapshotSender::new(config.boot, engine.snapshot_rate);
+        let mut raft = Raft::new(config, restored, now)?;
+        if applied > base {
+            raft.step(now, Input::Applied(applied));
+        }
+        let (for_commands, numbers) = Numbers::pair(engine.random);
+        Ok(Self {
+            clock: GroupClock::new(now, newest),
+            config: engine,
+            proposals: Proposals::new(for_commands, engine.proposals_bytes_max),
+            reads: Reads::new(),
+            questions: Questions::default(),
+            changes: Changes::default(),
+            transfers: Vec::new(),
+            deadlines: Deadlines::default(),
+            numbers,
+            leadership: (0, None),
+            leader_timers: None,
+            refused: None,
+            applying: applied,
+            applied: Applied {
+                index: applied,
+                ..Applied::default()
+            },
+            has_digests: false,
+            address_changes: AddressChanges::default(),
+            compaction,
+            snapshot_sender,
+            events: EventCollector::new(engine.is_observed, raft.membership().version),
+            raft: RecordedRaft::new(raft),
+            outputs: EngineOutputs::default(),
+        })
+    }
+
+    /// The state machine has digests to be compared.
+    pub fn compare_digests(&mut self) {
+        self.has_digests = true;
+    }
+
+    /// Begins to record what the algorithm is told.
+    pub fn record(&mut self, now: Now) {
+        self.raft.record(self.clock.tick(now));
+    }
+
+    /// Begins another record a little later, because a part of this one was lost.
+    pub fn lose_record(&mut self, now: Now) {
+        self.raft.lose_record(now);
+    }
+
+    /// The algorithm, to look at.
+    pub fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    /// How far the group's time is ahead of the monotonic clock, in nanoseconds.
+    pub fn time_ahead(&self) -> u64 {
+        self.clock.ahead()
+    }
+
+    /// The last replica that refused this one, as long as there is no leader.
+    pub fn refused_by(&self) -> Option<&Refused> {
+        self.refused.as_ref()
+    }
+
+    /// How many operations have not ended.
+    pub fn open(&self) -> usize {
+        self.proposals.open() + self.reads.open() + self.questions.open() + self.changes.open()
+    }
+}

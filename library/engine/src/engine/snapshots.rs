@@ -1,0 +1,102 @@
+//! The snapshots that the engine has saved, sent and received, and the log that they make needless.
+
+use std::sync::Arc;
+
+use little_raft_core::message::{Body, InstallSnapshotReply, SnapshotOutcome};
+use little_raft_core::{Base, Input, Now, ReplicaId};
+
+use super::Engine;
+use crate::event::Event;
+use crate::machine::applier::ApplyWork;
+use crate::raw::RawStateMachine;
+use crate::snapshots::compaction::MovingFollower;
+use crate::snapshots::files::StoredPiece;
+use crate::snapshots::snapshot_sender::{Reading, Sending};
+
+/// No log is kept for a follower that has got neither entries nor pieces of a snapshot for so long, in nanoseconds.
+const STANDSTILL: u64 = 60_000_000_000;
+
+impl<M: RawStateMachine> Engine<M> {
+    pub(super) fn snapshot_saved(&mut self, now: Now, base: Result<Base, Arc<str>>) {
+        self.outputs.apply.push(ApplyWork::Saved(base.clone()));
+        if let Ok(base) = base {
+            self.events.add(Event::SnapshotTaken(base.position));
+            self.compaction.saved(base.position.index);
+            self.compact(now);
+        }
+    }
+
+    /// Cuts off the log's head, as far as nobody needs it.
+    pub(super) fn compact(&mut self, now: Now) {
+        let followers = self.raft.followers().filter_map(|follower| {
+            let (snapshot_bytes, stored_at) = self.snapshot_sender.stored(follower.id);
+            let moved_at = follower.progress_at.max(stored_at);
+            let moves = now.monotonic.saturating_sub(moved_at) < STANDSTILL;
+            moves.then_some(MovingFollower {
+                match_index: follower.match_index,
+                snapshot_bytes,
+            })
+        });
+        if let Some(index) = self.compaction.due(followers) {
+            self.raft.step(now, Input::Compact(index));
+        }
+    }
+
+    /// Replies to the sender of a piece. After the last piece, the snapshot is installed.
+    pub(super) fn piece_stored(&mut self, now: Now, piece: StoredPiece) {
+        let StoredPiece { from, base, reply } = piece;
+        let is_whole = reply.outcome == SnapshotOutcome::Received;
+        let reply = Body::InstallSnapshotReply(reply);
+        self.outputs
+            .messages
+            .push(self.raft.snapshot_message(from, reply));
+        if is_whole {
+            self.events
+                .add(Event::SnapshotReceived(from, base.position));
+            let input = Input::SnapshotStored(base);
+            self.raft.step(now, input);
+        }
+    }
+
+    pub(super) fn handle_reading(&mut self, now: Now, to: ReplicaId, reading: Reading) {
+        let election = self.election_nanos();
+        let sender = &mut self.snapshot_sender;
+        sender.handle_reading(now.monotonic, election, to, reading);
+    }
+
+    /// Sends the followers that need a snapshot what is due.
+    pub(super) fn send_snapshots(
+        &mut self,
+        now: Now,
+        replies: Vec<(ReplicaId, InstallSnapshotReply)>,
+    ) {
+        let (now, election) = (now.monotonic, self.election_nanos());
+        let sender = &mut self.snapshot_sender;
+        for (from, reply) in replies {
+            if sender.handle_reply(now, election, from, reply) {
+                self.events.add(Event::SnapshotSent(from));
+            }
+        }
+        for sending in sender.run(now, election, self.raft.followers()) {
+            match sending {
+                Sending::Find(wanted) => self.outputs.apply.push(ApplyWork::Source(wanted)),
+                Sending::Send(to, piece) => {
+                    let message = self.raft.snapshot_message(to, Body::InstallSnapshot(piece));
+                    self.outputs.messages.push(message);
+                }
+            }
+        }
+    }
+
+    pub(super) fn install(&mut self, base: Base) {
+        self.proposals
+            .covered_by_snapshot(base.position, &mut self.outputs.ended);
+        self.applying = self.applying.max(base.position.index);
+        self.compaction.installed(base.position.index);
+        self.outputs.apply.push(ApplyWork::Install(base));
+    }
+
+    fn election_nanos(&self) -> u64 {
+        self.raft.config().timing.election.as_nanos() as u64
+    }
+}

@@ -1,0 +1,177 @@
+//! The calls of users: how each begins to wait, and how the waits end that the applier doesn't answer.
+
+use std::mem;
+
+use bytes::Bytes;
+use little_raft_core::{Input, Now, Refusal, State};
+
+use super::Engine;
+use crate::after;
+use crate::error::{Bound, ProposeError, ReadError, TransferError};
+use crate::inputs::TransferRequest;
+use crate::pending::{Answer, Wait};
+use crate::raw::RawStateMachine;
+use crate::waiting::changes::ChangeRequest;
+use crate::waiting::ended::EndedWaits;
+use crate::waiting::reads::ReadTask;
+use crate::waiting::submission::Submission;
+
+impl<M: RawStateMachine> Engine<M> {
+    pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
+        let deadline = after(now, submission.within.unwrap_or(self.config.timeout));
+        self.deadlines
+            .add(deadline, submission.waiter.wait().expirable());
+        self.events.taken_in(now, submission.given_at);
+        let ended = &mut self.outputs.ended;
+        self.proposals.add(submission, ended);
+        self.proposals.send(now, &mut self.raft, ended);
+    }
+
+    pub(super) fn proposal_refused(&mut self, now: Now, number: u64, refusal: Refusal) {
+        if refusal == Refusal::PrefixInUse {
+            self.numbers.change_prefix(number);
+        }
+        let ended = &mut self.outputs.ended;
+        self.proposals.refused(now, number, &refusal, ended);
+        self.changes
+            .refused(now, number, refusal, &self.raft, ended);
+    }
+
+    /// Takes in a read that must see `index`, or all that is committed now.
+    pub(super) fn read(&mut self, now: Now, index: Option<u64>, task: Box<dyn ReadTask<M>>) {
+        if self.reads.open() >= self.config.reads_count_max {
+            return self.refuse_read(task);
+        }
+        // The deadline also holds while the state machine is busy and the read is out of our hands.
+        self.deadlines
+            .add(after(now, self.config.timeout), task.wait().expirable());
+        let Some(index) = index else {
+            return self.reads.add(task);
+        };
+        self.reads.await_index(index, task);
+        let is_follower = self.raft.leader().is_some() && self.raft.state() != State::Leader;
+        if is_follower && index > self.raft.committed() {
+            // With a read index, the leader tells what is committed before its next heartbeat. No read waits for this one.
+            self.reads.ask(now, &mut self.raft);
+        }
+    }
+
+    pub(super) fn read_answered(&mut self, ticket: u64, index: Result<u64, Refusal>) {
+        match (self.reads.answered(ticket), index) {
+            (Some(task), Ok(index)) => self.reads.await_index(index, task),
+            (Some(task), Err(_)) => self.refuse_read(task),
+            (None, _) => {}
+        }
+    }
+
+    fn refuse_read(&mut self, task: Box<dyn ReadTask<M>>) {
+        let error = ReadError::Busy(Bound::Count(self.config.reads_count_max));
+        self.outputs.ended.add(move || task.fail(error));
+    }
+
+    pub(super) fn ask_leader(
+        &mut self,
+        now: Now,
+        question: Bytes,
+        answer: Answer<Bytes, ReadError>,
+    ) {
+        let bytes_max = self.config.proposals_bytes_max;
+        if let Some(bound) = self.questions.exceeded_by(&question, bytes_max) {
+            let error = ReadError::Busy(bound);
+            return self.outputs.ended.add(move || answer.send(Err(error)));
+        }
+        self.deadlines
+            .add(after(now, self.config.timeout), answer.expirable());
+        let number = self.numbers.take();
+        self.questions
+            .ask(now, &mut self.raft, number, question, answer);
+    }
+
+    pub(super) fn change_members(&mut self, now: Now, request: ChangeRequest) {
+        self.deadlines
+            .add(after(now, request.within), request.answer.expirable());
+        self.changes.add(now, request);
+    }
+
+    /// Proposes the new addresses of members that have moved. If that fails, it is tried again later.
+    pub(super) fn record_address_changes(&mut self, now: Now) {
+        let changes = self.address_changes.changes(now, &self.raft);
+        if changes.is_empty() {
+            return;
+        }
+        let (answer, _nobody_waits) = Answer::new();
+        let request = ChangeRequest {
+            changes,
+            // Several followers may propose the leader's address.
+            expecting: Some(self.raft.membership().version),
+            within: self.config.timeout,
+            awaits_voters: false,
+            answer,
+        };
+        self.change_members(now, request);
+    }
+
+    /// The wait ends when another replica leads, or after two election timeouts: one to catch up, one to be elected.
+    pub(super) fn transfer_leadership(&mut self, now: Now, request: TransferRequest) {
+        let leader = self.raft.leader();
+        if leader != Some(self.raft.config().id) {
+            let outcome = Err(TransferError::NotLeader { leader });
+            return self.outputs.ended.add(move || request.answer.send(outcome));
+        }
+        let end = after(now, 2 * self.raft.config().timing.election);
+        self.deadlines.add(end, request.answer.expirable());
+        self.raft.step(now, Input::TransferLeadership(request.to));
+        self.transfers.push(request);
+        self.end_transfers();
+    }
+
+    /// Answers those whose successor leads.
+    pub(super) fn end_transfers(&mut self) {
+        let us = self.raft.config().id;
+        let Some(leader) = self.raft.leader() else {
+            return;
+        };
+        for request in mem::take(&mut self.transfers) {
+            match request.to.map_or(leader != us, |to| to == leader) {
+                true => self
+                    .outputs
+                    .ended
+                    .add(move || request.answer.send(Ok(leader))),
+                false => self.transfers.push(request),
+            }
+        }
+    }
+
+    /// Ends the waits whose time is over, each with the error that it keeps for that.
+    pub(super) fn expire(&mut self, now: Now) {
+        if now.monotonic < self.deadlines.earliest() {
+            return;
+        }
+        let refused = self.refused.as_ref();
+        if refused.is_some() {
+            self.proposals
+                .explain_no_leader(&ProposeError::no_leader(refused));
+            self.reads.explain_no_leader(&ReadError::no_leader(refused));
+        }
+        if self
+            .deadlines
+            .expire(now.monotonic, &mut self.outputs.ended)
+        {
+            self.proposals.forget_expired();
+            self.reads.forget_expired();
+            self.questions.forget_expired();
+            self.changes.forget_expired();
+            self.transfers.retain(|it| !it.answer.is_over());
+        }
+    }
+
+    /// The end: gives all waits that can be ended as far as rule 9 allows.
+    pub fn stop(&mut self, is_removed: bool) -> EndedWaits {
+        let mut ended = mem::take(&mut self.outputs.ended);
+        self.proposals.stop(&mut ended);
+        self.reads.stop(&mut ended);
+        self.changes.stop(&self.raft, is_removed, &mut ended);
+        self.snapshot_sender.stop();
+        ended
+    }
+}

@@ -1,0 +1,125 @@
+//! How a proposal can fail.
+
+use thiserror::Error;
+
+use super::{Bound, Refused};
+use crate::pending::Abandoned;
+
+/// How a proposal ended, if it was not applied here. All but [`Unknown`](Self::Unknown) are definite: the command
+/// was not applied by this call and never will be (safety rule 9). They say nothing of earlier calls: see
+/// [`Session`](crate::Session) for how to try again.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ProposeError {
+    /// No leader took the command within its time: there was none, or it was handing over, or the outcome of earlier commands was open. It
+    /// was not applied; try again when a majority is up.
+    #[error("no leader was found in time; nothing was proposed, try again once a majority is up")]
+    NoLeader,
+    /// No leader was found in time, and others refuse this replica. Nothing was proposed.
+    #[error("no leader was found in time, and {0}; nothing was proposed")]
+    Refused(Refused),
+    /// Too much is waiting. Nothing was proposed; try again later.
+    #[error("at most {0} may wait, and more would; nothing was proposed, try again later")]
+    Busy(Bound),
+    /// The leader's disk is full, and no other replica can take over. Nothing was proposed; make room.
+    #[error("the leader's disk is full; nothing was proposed, make room on it")]
+    DiskFull,
+    /// The command cannot be encoded, or its encoding cannot be decoded again. Nothing was proposed.
+    #[error("the command does not survive encoding and decoding: {0}; nothing was proposed")]
+    InvalidCommand(std::sync::Arc<str>),
+    /// The command does not fit into a message.
+    #[error("the command has {bytes} bytes, at most {bytes_max} are allowed; nothing was proposed")]
+    TooLarge {
+        /// The command's size.
+        bytes: usize,
+        /// The largest size allowed.
+        bytes_max: usize,
+    },
+    /// It was proposed [for one term](crate::ProposeOptions::in_term), and the leader has another. It was not applied.
+    #[error(
+        "the leader's term is {current}, not {wanted}; the command was not applied, look at the state again"
+    )]
+    OtherTerm {
+        /// The term that was asked for.
+        wanted: u64,
+        /// The leader's.
+        current: u64,
+    },
+    /// The group does not know this session, or has forgotten it because others were used since. This attempt was not
+    /// applied; whether an earlier one was can't be told any more.
+    #[error(
+        "session {session} has expired or was never registered; this attempt was not applied, register another"
+    )]
+    SessionExpired {
+        /// The session.
+        session: u64,
+    },
+    /// The client has said that it knows the outcome, or the session has had too many open commands since: the response
+    /// is not kept any more. This attempt was not applied; an earlier one may have been.
+    #[error(
+        "command {number} of the session is settled, its response is not kept any more; this attempt was not applied"
+    )]
+    Settled {
+        /// The command's number.
+        number: u64,
+    },
+    /// Another command was proposed under this number before. This one was not applied.
+    #[error(
+        "number {number} of the session stands for another command; this one was not applied, give it its own"
+    )]
+    NumberTaken {
+        /// The number.
+        number: u64,
+    },
+    /// The state machines failed at this command, and an operator has skipped it. No attempt at it was applied.
+    #[error(
+        "the replicas failed at this command, and it was skipped; it was not applied, don't propose it again"
+    )]
+    Skipped,
+    /// The state machine does not say how to keep responses. Nothing was proposed.
+    #[error(
+        "the state machine has no `RESPONSE_ENCODING`, so that retries could not be answered; nothing was proposed"
+    )]
+    NoSessions,
+    /// The replica has stopped. Nothing was proposed.
+    #[error("the replica has stopped; nothing was proposed, its status says why")]
+    Stopped,
+    /// It may have been applied, or may yet be. Look at the state before proposing it again. The loss of a leader is no cause for
+    /// this: the replica then finds the outcome in the log.
+    #[error(
+        "the outcome is unknown, because {0}: the command may have been applied, or may yet be"
+    )]
+    Unknown(UnknownCause),
+}
+
+/// Why a replica can't tell the outcome of a proposal (rule 9).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum UnknownCause {
+    /// The proposal's time was over, and a leader may have it.
+    #[error("its time is over")]
+    TimeLimit,
+    /// The replica was far behind, and got a snapshot in place of the entries that would tell.
+    #[error("a snapshot took the place of the entries")]
+    Snapshot,
+    /// The replica that was asked has stopped.
+    #[error("the replica has stopped")]
+    Stopped,
+}
+
+impl ProposeError {
+    /// Whether the command may have been applied in spite of the error.
+    pub fn is_unknown(&self) -> bool {
+        matches!(self, Self::Unknown(_))
+    }
+
+    /// The error for a replica without a leader.
+    pub(crate) fn no_leader(refused: Option<&Refused>) -> Self {
+        refused.cloned().map_or(Self::NoLeader, Self::Refused)
+    }
+}
+
+impl Abandoned for ProposeError {
+    fn abandoned() -> Self {
+        Self::Unknown(UnknownCause::Stopped)
+    }
+}

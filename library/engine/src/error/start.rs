@@ -1,0 +1,129 @@
+//! The errors of a start.
+
+use std::{fmt, io};
+
+use little_raft_core::{ConfigError, ReplicaId};
+use thiserror::Error;
+
+use super::HealError;
+use super::{GroupLostEntries, StorageError};
+
+/// Why a replica could not start. `Debug` shows the same text: that is what people see when `main` returns the error.
+#[derive(Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// The members don't include this replica.
+    #[error(
+        "replica {id} is not among the members; `join` the group if it runs already, or add it to the `members` of a new one"
+    )]
+    NotAMember {
+        /// The replica.
+        id: ReplicaId,
+    },
+    /// A member is named twice, or has no valid id.
+    #[error(
+        "member {id} is named twice or is not above zero; every replica needs an id of its own"
+    )]
+    BadMember {
+        /// The member.
+        id: ReplicaId,
+    },
+    /// Other members could not reach a member at its address.
+    #[error(
+        "member {id} can't be reached at {address:?}; give it a host:port that no other member has"
+    )]
+    BadAddress {
+        /// The member.
+        id: ReplicaId,
+        /// The address given for it.
+        address: String,
+    },
+    /// All members are witnesses.
+    #[error(
+        "all members are witnesses, and nobody could lead; leave one out of `witnesses`, better two"
+    )]
+    NobodyToLead,
+    /// The group has this replica for a witness, and it was started with a state machine.
+    #[error(
+        "replica {id} is a witness of its group, without a state machine; start it with `start_witness`"
+    )]
+    IsWitness {
+        /// The replica.
+        id: ReplicaId,
+    },
+    /// The group has this replica for a full one, and it was started as a witness.
+    #[error(
+        "replica {id} is no witness of its group; start it with its state machine, or name it in `witnesses` on every \
+         replica of a new group"
+    )]
+    NoWitness {
+        /// The replica.
+        id: ReplicaId,
+    },
+    /// None of the members of the group to join has answered.
+    #[error(
+        "no member of the group to join has answered: {0}; give the address at which a running member hears the others"
+    )]
+    NobodyToJoin(String),
+    /// A replica that joins by one address needs an address of its own.
+    #[error("nobody could reach replica {id}; give its own host:port with `address`")]
+    NoAddress {
+        /// The replica.
+        id: ReplicaId,
+    },
+    /// The group to join has not accepted this replica.
+    #[error("the replica at {at} does not let this one join: {reason}")]
+    NotAccepted {
+        /// The address that was asked.
+        at: String,
+        /// The reason that the group gives.
+        reason: String,
+    },
+    /// The algorithm refuses the configuration.
+    #[error("{0}")]
+    Config(ConfigError),
+    /// The replica has found that a leader lacks entries that are committed here.
+    #[error("{0}")]
+    GroupLostEntries(#[from] GroupLostEntries),
+    /// The storage can't be opened or used.
+    #[error("{0}")]
+    Storage(#[from] StorageError),
+    /// The cluster can't be reached: the port is in use, say.
+    #[error("the cluster could not be started: {0}")]
+    Cluster(io::Error),
+    /// A [`Storage`](crate::Storage) of your own, or damage to its data, has given a state that can't be.
+    #[error(
+        "the storage contradicts itself: `{part}` {problem}; correct `Storage::open`, or replace this replica if its data is \
+         damaged"
+    )]
+    Contradiction {
+        /// The part of [`Opened`](crate::storage::Opened), as its fields are called.
+        part: &'static str,
+        /// Its problem.
+        problem: &'static str,
+    },
+    /// The state machine could not be restored.
+    #[error("the state machine could not be restored: {0}")]
+    Machine(io::Error),
+    /// A snapshot is missing that the log continues from.
+    #[error("{0}")]
+    Damaged(String),
+    /// A durable state machine has not kept what the library gave it.
+    #[error("the state machine kept no valid library state: {0}")]
+    DamagedState(String),
+    /// A member has lived in the data directory, and this replica must not begin in its place.
+    #[error(transparent)]
+    Heal(#[from] HealError),
+    /// A thread could not be started.
+    #[error("a thread could not be started: {0}")]
+    Thread(io::Error),
+    /// A default part is needed that this build left out.
+    #[error("this build has no {0}; enable that feature, or give the builder one of your own")]
+    LeftOut(&'static str),
+}
+
+impl fmt::Debug for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

@@ -1,0 +1,114 @@
+//! Names that must not be given twice: of clusters and of data directories.
+
+use std::net::SocketAddr;
+
+use bytes::BytesMut;
+use little_raft_core::{Codec, Identity, Member};
+
+/// The cluster's identity: a hash of its token and its initial members, the same on every replica. Their addresses count by
+/// what they mean, not by how they are spelled.
+pub fn cluster_id(token: &str, initial_members: &[Member]) -> u64 {
+    hash(token, &as_meant(initial_members))
+}
+
+/// Returns whether `recorded` was bootstrapped with this token and these members, however their
+/// addresses are spelled.
+pub fn is_bootstrapped_by(recorded: &Identity, token: &str, initial_members: &[Member]) -> bool {
+    let known = &recorded.initial_members;
+    let is_of_token = cluster_id(token, known) == recorded.cluster;
+    is_of_token && as_meant(known) == as_meant(initial_members)
+}
+
+/// The same members with one spelling for each address.
+fn as_meant(members: &[Member]) -> Vec<Member> {
+    let mut members = members.to_vec();
+    members.sort_by_key(|member| member.id);
+    for member in &mut members {
+        member.address = meaning(&member.address);
+    }
+    members
+}
+
+/// One spelling for all those of a `host:port`. Other addresses stay as they are.
+pub fn meaning(address: &str) -> String {
+    if let Ok(literal) = address.parse::<SocketAddr>() {
+        return literal.to_string();
+    }
+    let Some((host, Ok(port))) = address
+        .rsplit_once(':')
+        .map(|(host, port)| (host, port.parse::<u16>()))
+    else {
+        return address.to_owned();
+    };
+    let host = host.strip_suffix('.').unwrap_or(host).to_lowercase();
+    let host = if host == "localhost" {
+        "127.0.0.1"
+    } else {
+        &host
+    };
+    format!("{host}:{port}")
+}
+
+fn hash(token: &str, initial_members: &[Member]) -> u64 {
+    let mut initial_members: Vec<&Member> = initial_members.iter().collect();
+    initial_members.sort_by_key(|member| member.id);
+    let mut bytes = BytesMut::new();
+    token.to_owned().encode(&mut bytes);
+    for member in initial_members {
+        member.id.encode(&mut bytes);
+        member.address.encode(&mut bytes);
+        if member.witness {
+            true.encode(&mut bytes);
+        }
+    }
+    // FNV-1a: simple, stable, and spread enough for a name that only guards against mix-ups.
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_counts_by_what_it_means() {
+        for (one, other) in [
+            ("Paris.example.com:7001", "paris.example.com.:07001"),
+            ("localhost:7001", "127.0.0.1:7001"),
+            ("[0:0:0:0:0:0:0:1]:7001", "[::1]:7001"),
+        ] {
+            assert_eq!(meaning(one), meaning(other));
+        }
+        for (one, other) in [("a:1", "a:2"), ("a:1", "b:1"), ("not a Host", "not a host")] {
+            assert_ne!(meaning(one), meaning(other));
+        }
+    }
+
+    #[test]
+    fn what_was_bootstrapped_with_other_spellings_is_known_again() {
+        let members = |address: &str| [Member::voter(1, "One:1"), Member::voter(2, address)];
+        let before = members("localhost:2");
+        let recorded = |cluster| Identity {
+            cluster,
+            replica: 1.into(),
+            directory_id: 1,
+            boot: 1,
+            initial_members: before.to_vec(),
+        };
+        for cluster in [hash("token", &before), cluster_id("token", &before)] {
+            let recorded = recorded(cluster);
+            assert!(is_bootstrapped_by(
+                &recorded,
+                "token",
+                &members("127.0.0.1:2")
+            ));
+            assert!(!is_bootstrapped_by(
+                &recorded,
+                "token",
+                &members("127.0.0.1:3")
+            ));
+            assert!(!is_bootstrapped_by(&recorded, "another", &before));
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The logic of a Little Raft replica, without threads, clocks or sockets.
+//!
+//! Most applications should use the `littleraft` crate, which runs this engine on threads and
+//! re-exports the user-facing types. Use this crate to drive a replica yourself, as the
+//! deterministic simulator does. Its other items may change in any release.
+//!
+//! An [`Engine`] connects the Raft algorithm to the callers that wait for it: it consumes
+//! [`EngineInput`]s and produces [`EngineOutputs`]. The driver passes the outputs to a
+//! [`LogWriter`], an [`Applier`] and [`Files`], returns their results as further inputs, and calls
+//! [`Engine::wake`] at [`Engine::deadline`].
+//!
+//! To read the source, start with `engine.rs`. `waiting` tracks pending requests, `machine` applies
+//! entries, `snapshots` transfers snapshots, `starting` recovers at startup, and `observed`
+//! produces events.
+
+pub mod context;
+pub mod encoding;
+pub mod entry_id;
+pub mod error;
+pub mod event;
+pub mod identity;
+pub mod memory_storage;
+pub mod pending;
+pub mod proposal;
+pub mod raw;
+pub mod read;
+pub mod session;
+pub mod stopwatch;
+pub mod storage;
+
+mod address_changes;
+mod config;
+#[expect(clippy::module_inception, reason = "the folder's main file")]
+mod engine;
+mod inputs;
+mod joining;
+mod lateness;
+mod log_writer;
+mod machine;
+mod observed;
+mod outputs;
+mod recorded;
+mod snapshots;
+mod starting;
+mod state_machine;
+#[cfg(test)]
+pub(crate) mod tests;
+mod waiting;
+
+use std::time::Duration;
+
+use little_raft_core::Now;
+
+pub use config::EngineConfig;
+pub use context::Context;
+pub use engine::Engine;
+pub use inputs::{EngineInput, TransferRequest};
+pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
+pub use lateness::{Lateness, step_all};
+pub use log_writer::{LogOutcome, LogWork, LogWriter};
+pub use machine::applier::{
+    Applied, Applier, ApplierConfig, ApplyWork, Batch, Done, Export, Job, SourceWanted,
+};
+pub use machine::digests::{DigestCommand, DigestReport};
+pub use machine::replicated::Replicated;
+pub use machine::retry::Pause;
+pub use machine::sessions::{SessionCommand, Sessions, library_state};
+pub use machine::skips::Agreement;
+pub use machine::skips::SkipCommand;
+pub use outputs::EngineOutputs;
+pub use recorded::{Frame, RecordedRaft, Recording, sum};
+pub use snapshots::files::{FileWork, Files, StoredPiece};
+pub use snapshots::pieces::read_with;
+pub use snapshots::pieces::{FullSnapshot, PieceWriter};
+pub use snapshots::snapshot_sender::Reading;
+pub use snapshots::source::{Label, PieceReader, Source};
+pub use starting::missing_state::{MissingState, SnapshotRefused};
+pub use starting::recovery::newest_membership;
+pub use starting::start::{Begun, Opening};
+pub use state_machine::StateMachine;
+pub use waiting::changes::ChangeRequest;
+pub use waiting::ended::EndedWaits;
+pub use waiting::outcome::{Ended, Outcome, Waiter};
+pub use waiting::reads::ReadTask;
+pub use waiting::submission::Submission;
+
+pub use crate::pending::{Abandoned, Answer, Wait};
+
+/// How long a refused proposal waits before it is sent to the same leader again.
+const RETRY: Duration = Duration::from_millis(20);
+
+/// Returns the time so long after `now`, on the monotonic clock.
+fn after(now: Now, duration: Duration) -> u64 {
+    let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+    now.monotonic.saturating_add(nanos)
+}

@@ -1,0 +1,9 @@
+//! The replicated state: the user's state machine, the sessions beside it, and the group's time.
+
+pub(crate) mod applier;
+pub(crate) mod digests;
+pub(crate) mod group_clock;
+pub(crate) mod replicated;
+pub(crate) mod retry;
+pub(crate) mod sessions;
+pub(crate) mod skips;

@@ -1,0 +1,51 @@
+//! Retries the operations of a durable state machine that fail with an I/O error.
+
+use std::io::{self, ErrorKind};
+
+/// Blocks the apply thread between two attempts.
+pub trait Pause: Send + Sync {
+    /// Waits after a failed attempt at `index`. Returns `false` if the replica is stopping.
+    fn wait(&mut self, index: u64, error: &io::Error) -> bool;
+    /// Reports that a retry has succeeded.
+    fn resume(&mut self);
+}
+
+/// Retries operations if it has a [`Pause`]. Otherwise, as in a replay, it returns the first error.
+#[derive(Default)]
+pub(crate) struct Retry(pub(crate) Option<Box<dyn Pause>>);
+
+impl Retry {
+    /// Calls `attempt` until it succeeds, fails permanently, or the replica stops.
+    pub(super) fn run<T>(
+        &mut self,
+        index: u64,
+        is_transient: fn(&io::Error) -> bool,
+        mut attempt: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut result = attempt();
+        let Some(pause) = self.0.as_mut().filter(|_| result.is_err()) else {
+            return result;
+        };
+        while let Err(error) = &result {
+            if !is_transient(error) || !pause.wait(index, error) {
+                return result;
+            }
+            result = attempt();
+        }
+        pause.resume();
+        result
+    }
+}
+
+/// Returns whether the disk or the user's quota is full.
+pub(super) fn is_disk_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
+}
+
+/// Returns whether the error is anything but corruption, which no retry can fix.
+pub(super) fn is_not_corruption(error: &io::Error) -> bool {
+    error.kind() != ErrorKind::InvalidData
+}

@@ -1,0 +1,173 @@
+//! How long writes take, and where: measured for each batch that the algorithm takes in at once, by the indices that it reaches.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::event::Stage;
+
+/// The most batches that are followed in one stage (rule 12): a state machine that hangs holds up all that come after it.
+const BATCHES_MAX: usize = 1_024;
+
+/// The last index at the end of each stage.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Reached {
+    pub(crate) last: u64,
+    pub(crate) durable: u64,
+    pub(crate) committed: u64,
+    pub(crate) applied: u64,
+}
+
+/// The batches on their way.
+#[derive(Default)]
+pub(crate) struct Stages {
+    /// The longest time that a proposal has waited for the algorithm, since the last look.
+    queued: Option<u64>,
+    term: u64,
+    last: u64,
+    /// The batches that are in the log, those that are durable too, and those that are committed too: each with its last index, and
+    /// since when it waits for the next stage.
+    waiting: [VecDeque<(u64, u64)>; 3],
+}
+
+impl Stages {
+    /// The algorithm has taken in a proposal that was given to the replica at this time.
+    pub(crate) fn taken_in(&mut self, now: u64, given_at: u64) {
+        self.queued = self.queued.max(Some(now.saturating_sub(given_at)));
+    }
+
+    /// Gives the stages that batches have passed since the last look, in this term.
+    pub(crate) fn look(
+        &mut self,
+        now: u64,
+        (term, leads): (u64, bool),
+        reached: Reached,
+    ) -> Vec<(Stage, Duration)> {
+        let queued = self
+            .queued
+            .take()
+            .map(|time| (Stage::Queued, Duration::from_nanos(time)));
+        let mut passed = Vec::from_iter(queued);
+        if term != self.term {
+            // The log may have lost its end, and begin anew from there.
+            self.waiting = Default::default();
+            (self.term, self.last) = (term, reached.last);
+        }
+        if reached.last > self.last {
+            self.last = reached.last;
+            enter(&mut self.waiting[0], reached.last, now);
+        }
+        let stages = [
+            (Stage::Flushed, reached.durable),
+            (Stage::Committed, reached.committed),
+            (Stage::Applied, reached.applied),
+        ];
+        for (at, (stage, index)) in stages.into_iter().enumerate() {
+            let count = self.waiting[at].partition_point(|(last, _)| *last <= index);
+            let batches = self.waiting[at].drain(..count).collect::<Vec<_>>();
+            // A follower learns late what is committed.
+            if leads || stage != Stage::Committed {
+                let times = batches.iter().map(|(_, since)| now.saturating_sub(*since));
+                passed.extend(times.map(|time| (stage, Duration::from_nanos(time))));
+            }
+            if let (Some((last, _)), Some(next)) = (batches.last(), self.waiting.get_mut(at + 1)) {
+                enter(next, *last, now);
+            }
+        }
+        passed
+    }
+}
+
+/// Adds a batch that ends with `last`. If there are too many, it counts as a part of the one before it.
+fn enter(waiting: &mut VecDeque<(u64, u64)>, last: u64, now: u64) {
+    if waiting.len() < BATCHES_MAX {
+        waiting.push_back((last, now));
+    } else if let Some((end, _)) = waiting.back_mut() {
+        *end = last;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn reached([last, durable, committed, applied]: [u64; 4]) -> Reached {
+        Reached {
+            last,
+            durable,
+            committed,
+            applied,
+        }
+    }
+
+    /// The stages that are passed, with times in nanoseconds, when a leader has reached these indices at these times.
+    fn passed(leads: bool, looks: &[(u64, [u64; 4])]) -> Vec<(Stage, u64)> {
+        let mut stages = Stages::default();
+        stages.look(0, (1, leads), reached([4; 4]));
+        let times = looks
+            .iter()
+            .flat_map(|(now, indices)| stages.look(*now, (1, leads), reached(*indices)));
+        times
+            .map(|(stage, time)| (stage, time.as_nanos() as u64))
+            .collect()
+    }
+
+    #[test]
+    fn the_stages_of_a_batch_add_up_to_its_time() {
+        use Stage::{Applied, Committed, Flushed};
+        let one = [
+            (10, [6, 4, 4, 4]),
+            (15, [6, 6, 4, 4]),
+            (35, [6, 6, 6, 4]),
+            (36, [6; 4]),
+        ];
+        assert_eq!(
+            passed(true, &one),
+            [(Flushed, 5), (Committed, 20), (Applied, 1)]
+        );
+        assert_eq!(
+            passed(false, &one),
+            [(Flushed, 5), (Applied, 1)],
+            "a follower hears of it late"
+        );
+        // The others were faster than this replica's own disk, and one flush was for two batches.
+        let two = [
+            (10, [6, 4, 4, 4]),
+            (12, [7, 4, 7, 4]),
+            (20, [7, 7, 7, 4]),
+            (21, [7; 4]),
+        ];
+        let times = [(Flushed, 10), (Flushed, 8), (Committed, 0), (Applied, 1)];
+        assert_eq!(passed(true, &two), times);
+    }
+
+    #[test]
+    fn a_state_machine_that_hangs_costs_no_memory() {
+        let mut stages = Stages::default();
+        for index in 1..5_000 {
+            stages.look(index, (1, true), reached([index, index, index, 0]));
+        }
+        assert!(stages.waiting.iter().all(|it| it.len() <= BATCHES_MAX));
+        let end = 4_999;
+        let applied = stages.look(end, (1, true), reached([end; 4]));
+        assert_eq!(
+            applied.len(),
+            BATCHES_MAX,
+            "the last one stands for the rest"
+        );
+    }
+
+    #[test]
+    fn a_new_term_forgets_the_batches_that_it_may_have_replaced() {
+        let mut stages = Stages::default();
+        stages.look(0, (1, true), reached([9, 4, 4, 4]));
+        stages.look(1, (1, true), reached([12, 4, 4, 4]));
+        assert!(stages.look(2, (2, false), reached([5, 5, 5, 5])).is_empty());
+        assert!(
+            stages
+                .look(3, (2, false), reached([12, 5, 5, 5]))
+                .is_empty()
+        );
+        let flushed = stages.look(7, (2, false), reached([12, 12, 5, 5]));
+        assert_eq!(flushed, [(Stage::Flushed, Duration::from_nanos(4))]);
+    }
+}

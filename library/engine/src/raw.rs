@@ -1,0 +1,270 @@
+//! The traits for state machines with their own encoding, snapshot format or storage.
+
+use std::io;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use little_raft_core::{Position, Question, ReplicaId};
+
+use crate::context::Context;
+use crate::encoding::Encoding;
+
+/// A state machine that controls the encoding of its commands and snapshots.
+///
+/// Every [`StateMachine`](crate::StateMachine) implements this trait, and documents the methods
+/// that both have in more detail.
+///
+/// ```
+/// use std::io::{self, Read};
+///
+/// use little_raft::Context;
+/// use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+///
+/// /// Concatenates its commands.
+/// #[derive(Default)]
+/// struct Journal(Vec<u8>);
+///
+/// impl RawStateMachine for Journal {
+///     type Kind = InMemory;
+///     type Command = Bytes;
+///     type Response = usize;
+///     type Snapshot = Vec<u8>;
+///
+///     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+///
+///     fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<usize> {
+///         self.0.extend(command);
+///         Ok(self.0.len())
+///     }
+///
+///     fn snapshot(&self) -> io::Result<Vec<u8>> {
+///         Ok(self.0.clone())
+///     }
+///
+///     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+///         self.0.clear();
+///         snapshot.read_to_end(&mut self.0).map(drop)
+///     }
+/// }
+/// ```
+pub trait RawStateMachine: Sized + Send + 'static {
+    /// Where the state lives: [`InMemory`] or [`Durable`].
+    type Kind: Kind<Self>;
+    /// A request to change the state.
+    type Command: Send + 'static;
+    /// The result of a command.
+    type Response: Send + 'static;
+    /// A point-in-time view of the state.
+    type Snapshot: Snapshot;
+
+    /// The encoding of commands in the log. A command that does not decode is rejected when it is
+    /// proposed.
+    const COMMAND_ENCODING: Encoding<Self::Command>;
+
+    /// The encoding of responses, which sessions and clients require.
+    const RESPONSE_ENCODING: Option<Encoding<Self::Response>> = None;
+
+    /// The highest version of the state machine that this binary supports.
+    const VERSION: u32 = 0;
+
+    /// Applies a committed command. It must be deterministic, and must not panic.
+    ///
+    /// # Errors
+    /// Return an error only for a local I/O failure, and report an invalid command in the response.
+    /// An error pauses applying on this replica, and the command is retried with backoff, so a
+    /// failed attempt must be safe to repeat. [`io::ErrorKind::InvalidData`] means that the local
+    /// state is corrupt, and is not retried.
+    fn apply(&mut self, command: Self::Command, context: &Context) -> io::Result<Self::Response>;
+
+    /// Returns a consistent view of the current state, which is written out in the background.
+    ///
+    /// It blocks `apply`, so it should be cheap, like cloning an `Arc` or opening a transaction.
+    ///
+    /// # Errors
+    /// The replica reports the error, keeps its log and continues.
+    fn snapshot(&self) -> io::Result<Self::Snapshot>;
+
+    /// Replaces the state with the output of [`Snapshot::write_to`], possibly from another replica.
+    ///
+    /// # Errors
+    /// A full disk is retried, and any other error stops the replica. A durable state machine must
+    /// then keep its old state, or fail to open at the next start.
+    fn restore(&mut self, snapshot: &mut dyn io::Read) -> io::Result<()>;
+
+    /// Returns the lowest [version](Self::VERSION) that can apply `command`.
+    fn min_version(command: &Self::Command) -> u32 {
+        let _ = command;
+        0
+    }
+
+    /// Returns the time at which [`wake`](Self::wake) should be called, if any.
+    fn wake_at(&self) -> Option<SystemTime> {
+        None
+    }
+
+    /// Handles the timer. It cannot report an I/O error, so leave any writes to
+    /// [`commit`](DurableStateMachine::commit).
+    fn wake(&mut self, context: &Context) {
+        let _ = context;
+    }
+
+    /// Returns a hash of the state, which enables the detection of diverged replicas.
+    fn digest(&self) -> Option<u64> {
+        None
+    }
+
+    /// Answers a leader query, which bypasses the log.
+    fn answer(&self, question: &Question) -> Bytes {
+        let _ = question;
+        Bytes::new()
+    }
+}
+
+/// A state machine that stores its state on disk, and resumes from there after a restart.
+///
+/// The library takes no periodic snapshots of it. It keeps the log from the
+/// [`durable`](Self::durable) position on, and requests a snapshot only for a lagging replica.
+/// `library/examples/durable.rs` is a complete example.
+pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
+    /// Atomically stores everything that was applied or restored, together with `position` and
+    /// `library`. It is called after each batch, before the responses are released.
+    ///
+    /// It need not sync. A crash may lose the most recent commits, but never part of one.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::StorageFull`] and [`io::ErrorKind::QuotaExceeded`] pause applying, so the
+    /// call must be safe to repeat after them. Any other error stops the replica, because a failed
+    /// fsync must not be retried.
+    fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()>;
+
+    /// Returns the arguments of the last [`commit`](Self::commit) that would survive a power
+    /// failure, or their defaults if there is none.
+    ///
+    /// The writes of a killed process may only be in the page cache, so sync the files and their
+    /// directory when you open them.
+    fn durable(&self) -> (Position, LibraryState);
+
+    /// Returns a [`Stager`], which lets a large snapshot be written to disk only once. Without it,
+    /// the library saves an incoming snapshot and then [restores](RawStateMachine::restore) it.
+    fn stager(&self) -> Option<Arc<dyn Stager>> {
+        None
+    }
+
+    /// Returns a snapshot for one recipient, which may omit files that the recipient already has.
+    /// The recipient's [`Stager`] must reject the snapshot if it has lost them in the meantime.
+    ///
+    /// # Errors
+    /// The replica reports the error and continues.
+    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Self::Snapshot> {
+        let _ = recipient;
+        self.snapshot()
+    }
+}
+
+/// The [kind](RawStateMachine::Kind) of a state machine that is rebuilt from a snapshot and the
+/// log at every start.
+#[derive(Debug)]
+pub enum InMemory {}
+
+/// The [kind](RawStateMachine::Kind) of a [`DurableStateMachine`].
+#[derive(Debug)]
+pub enum Durable {}
+
+/// Gives the engine one interface to all kinds of state machine. The defaults are those of a state
+/// machine in memory.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a valid `Kind` for `{M}`",
+    note = "use `InMemory`, or use `Durable` and implement `DurableStateMachine` for `{M}`"
+)]
+pub trait Kind<M: RawStateMachine> {
+    /// Whether the state machine is only a placeholder, because the replica is a witness.
+    const IS_WITNESS: bool = false;
+
+    /// Calls [`DurableStateMachine::commit`].
+    ///
+    /// # Errors
+    /// Those of the state machine.
+    fn commit(_: &mut M, _: Position, _: &LibraryState) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Calls [`DurableStateMachine::durable`], or returns `None` if the state is in memory.
+    fn durable(_: &M) -> Option<(Position, LibraryState)> {
+        None
+    }
+
+    /// Calls [`DurableStateMachine::stager`].
+    fn stager(_: &M) -> Option<Arc<dyn Stager>> {
+        None
+    }
+
+    /// Calls [`DurableStateMachine::snapshot_for`].
+    ///
+    /// # Errors
+    /// Those of the state machine.
+    fn snapshot_for(machine: &M, _: ReplicaId) -> io::Result<M::Snapshot> {
+        machine.snapshot()
+    }
+}
+
+impl<M: RawStateMachine> Kind<M> for InMemory {}
+
+impl<M: DurableStateMachine> Kind<M> for Durable {
+    fn commit(machine: &mut M, position: Position, library: &LibraryState) -> io::Result<()> {
+        machine.commit(position, library)
+    }
+
+    fn durable(machine: &M) -> Option<(Position, LibraryState)> {
+        Some(machine.durable())
+    }
+
+    fn stager(machine: &M) -> Option<Arc<dyn Stager>> {
+        machine.stager()
+    }
+
+    fn snapshot_for(machine: &M, recipient: ReplicaId) -> io::Result<M::Snapshot> {
+        machine.snapshot_for(recipient)
+    }
+}
+
+/// An owned, consistent view of a state machine, which is written out while commands are applied.
+pub trait Snapshot: Send + 'static {
+    /// Writes the whole state in the format that [`RawStateMachine::restore`] reads.
+    ///
+    /// It is called again to resume an interrupted transfer, which restarts from the beginning if
+    /// the bytes differ.
+    ///
+    /// # Errors
+    /// Any error, including those of `out`, abandons the snapshot.
+    fn write_to(&mut self, out: &mut dyn io::Write) -> io::Result<()>;
+}
+
+impl Snapshot for Vec<u8> {
+    fn write_to(&mut self, out: &mut dyn io::Write) -> io::Result<()> {
+        out.write_all(self)
+    }
+}
+
+/// Writes an incoming snapshot directly in a durable state machine's own format, next to its
+/// current state.
+///
+/// Unlike a saved snapshot, a staged one is sent again from the beginning if the replica restarts.
+pub trait Stager: Send + Sync + 'static {
+    /// Durably stores the snapshot at `position`, and returns a short name for it. It runs on its
+    /// own thread, for one snapshot at a time, and must not change the current state.
+    ///
+    /// [`RawStateMachine::restore`] later receives that name instead of the snapshot, possibly
+    /// after a restart. If the data is missing or corrupt by then, it must change nothing and fail
+    /// with [`io::ErrorKind::NotFound`]. The replica may also catch up in another way, so delete
+    /// the data once the state is [committed](DurableStateMachine::commit) at `position` or later.
+    ///
+    /// # Errors
+    /// Delete any partial data. The replica continues, and the snapshot is sent again.
+    fn stage(&self, position: Position, snapshot: &mut dyn io::Read) -> io::Result<Vec<u8>>;
+}
+
+/// The library's own state at a log index, such as the membership and the sessions. A durable
+/// state machine stores these opaque bytes with its state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LibraryState(pub Bytes);

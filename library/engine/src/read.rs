@@ -1,0 +1,45 @@
+//! Reads on their way to the state machine, and their results.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use crate::ReadTask;
+use crate::error::ReadError;
+use crate::pending::{Answer, Wait};
+
+/// The result of a stale read, and its age.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stale<T> {
+    /// The result.
+    pub value: T,
+    /// The state machine had applied all up to this index.
+    pub applied: u64,
+    /// When the read began, this replica had heard nothing of its group for so long: what others were told since may be
+    /// missing. [`Duration::MAX`] if it has heard nothing since it started.
+    pub out_of_contact: Duration,
+}
+
+/// A read on its way to the state machine.
+pub struct Look<F, T> {
+    /// Receives the state machine and its applied index.
+    pub look: F,
+    /// Receives the result.
+    pub answer: Answer<T, ReadError>,
+}
+
+impl<M, T: Send + 'static, F: FnOnce(&M, u64) -> T + Send> ReadTask<M> for Look<F, T> {
+    fn run(self: Box<Self>, machine: &M, applied: u64) {
+        let Self { look, answer } = *self;
+        // The closure is the caller's. A panic in it ends this read only.
+        let seen = catch_unwind(AssertUnwindSafe(|| look(machine, applied)));
+        answer.send(seen.map_err(|_| ReadError::Panicked));
+    }
+
+    fn fail(self: Box<Self>, error: ReadError) {
+        self.answer.send(Err(error));
+    }
+
+    fn wait(&self) -> &dyn Wait<ReadError> {
+        &self.answer
+    }
+}

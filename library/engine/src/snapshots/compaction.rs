@@ -1,0 +1,293 @@
+//! How much of the log is kept: what the state machine needs, a tail for followers that lag, and no more.
+
+use std::collections::VecDeque;
+
+use little_raft_core::{Entry, Restored};
+
+use crate::config::EngineConfig;
+
+/// The log is cut in steps of at least so many entries or bytes, or of the tail that is left in it.
+const STEP_ENTRIES: u64 = 1_000;
+const STEP_BYTES: u64 = 4 << 20;
+
+/// A follower that makes progress.
+#[derive(Clone, Copy)]
+pub(crate) struct MovingFollower {
+    /// The index up to which its log equals the leader's.
+    pub match_index: u64,
+    /// How much it has stored of its newest snapshot, in bytes.
+    pub snapshot_bytes: u64,
+}
+
+/// Decides where the log's head is cut off.
+pub(crate) struct Compaction {
+    config: EngineConfig,
+    /// The indices of the two newest snapshots.
+    saved: VecDeque<u64>,
+    /// The index up to which it was cut last.
+    cut: u64,
+    /// The index up to which it could be cut, if no follower needed more.
+    free: u64,
+    /// Of all entries that were applied.
+    bytes: u64,
+    /// An index every so many bytes, and what `bytes` was there. Invariant: both rise.
+    marks: VecDeque<(u64, u64)>,
+    next_mark: u64,
+    /// The free space of the log's disk, if it is known.
+    pub free_bytes: Option<u64>,
+    /// The index of the last entry that the state machine has skipped, or zero.
+    pub skipped: u64,
+    /// The index up to which a durable machine has stored its state.
+    stored: u64,
+}
+
+impl Compaction {
+    /// Of a log that goes on from `restored`, with a state machine that has applied up to `applied`, and snapshots at the
+    /// indices `saved` (oldest first).
+    pub fn new(
+        config: EngineConfig,
+        restored: &Restored,
+        applied: u64,
+        saved: impl IntoIterator<Item = u64>,
+    ) -> Self {
+        let base = restored.base.position.index;
+        let mut compaction = Self {
+            config,
+            saved: saved.into_iter().collect(),
+            cut: base,
+            free: base,
+            bytes: 0,
+            marks: VecDeque::new(),
+            next_mark: 0,
+            free_bytes: None,
+            skipped: 0,
+            stored: 0,
+        };
+        compaction.next_mark = compaction.step_bytes();
+        // Only the newest entries were read: those before them are taken to be as long.
+        let newest: usize = restored.tail.iter().map(Entry::bytes).sum();
+        let average = newest / restored.tail.len().max(1);
+        (base + 1..=applied).for_each(|index| compaction.applied(index, average));
+        compaction
+    }
+
+    /// The state machine has come to `index`, by entries of so many bytes.
+    pub fn applied(&mut self, index: u64, bytes: usize) {
+        self.bytes += bytes as u64;
+        if self.bytes >= self.next_mark {
+            self.marks.push_back((index, self.bytes));
+            self.next_mark = self.bytes + self.step_bytes();
+        }
+    }
+
+    /// All up to `index` survives a crash in a durable machine, which needs no log below that.
+    pub fn stored(&mut self, index: u64) {
+        self.stored = index;
+        self.free = self.free.max(self.tail_start(index).min(index));
+    }
+
+    /// Returns the index after which the retained tail of the log starts.
+    fn tail_start(&self, applied: u64) -> u64 {
+        let start = applied.saturating_sub(self.config.tail_entries);
+        // The tail is only an optimisation, so it must not keep a full disk full.
+        let free_bytes = self.free_bytes.unwrap_or(u64::MAX);
+        start.max(self.mark_before(self.config.tail_bytes.min(free_bytes)))
+    }
+
+    /// There is a snapshot at `index`, made here.
+    pub fn saved(&mut self, index: u64) {
+        self.remember(index);
+        // Up to the older of the two: if the newer one turns out damaged, the older and the log serve.
+        if self.saved.len() == 2 {
+            let mut free = self.saved[0];
+            if self.config.keeps_tail_before_snapshots {
+                free = free.min(self.tail_start(index));
+            }
+            self.free = self.free.max(free);
+        }
+    }
+
+    /// The log begins anew after a snapshot at `index`.
+    pub fn installed(&mut self, index: u64) {
+        self.remember(index);
+        self.cut_at(self.cut.max(index));
+    }
+
+    /// The index up to which the log is to be cut now, if that is worth it. The log that a follower needs to catch up is kept,
+    /// up to a bound: without it the follower would need a snapshot, and another one after that.
+    pub fn due(&mut self, followers: impl Iterator<Item = MovingFollower>) -> Option<u64> {
+        let held = followers.map(|follower| {
+            let least = self.mark_before(self.held_bytes_max(follower));
+            follower.match_index.max(least)
+        });
+        let index = held.fold(self.free, u64::min);
+        // A follower would fail at a skipped entry. So that leaves the log at once, and the follower gets a snapshot.
+        let kept = self.saved.iter().copied().fold(self.stored, u64::max);
+        if self.cut < self.skipped && self.skipped <= kept {
+            return Some(self.cut_at(index.max(self.skipped)));
+        }
+        let is_due = index > self.cut && self.is_worth_it(index);
+        is_due.then(|| self.cut_at(index))
+    }
+
+    /// While a snapshot is sent, about as much is written at most. So the bound grows with what has arrived of it.
+    fn held_bytes_max(&self, follower: MovingFollower) -> u64 {
+        let wanted = follower
+            .snapshot_bytes
+            .saturating_add(self.config.held_bytes_max);
+        // If the log takes no more than what is still free, it takes no more than half of the room.
+        wanted.min(self.free_bytes.unwrap_or(u64::MAX))
+    }
+
+    fn step_bytes(&self) -> u64 {
+        let step = STEP_BYTES.min(self.config.tail_bytes);
+        step.min(self.config.held_bytes_max)
+    }
+
+    fn is_worth_it(&self, index: u64) -> bool {
+        let step = STEP_ENTRIES.min(self.config.tail_entries);
+        let passes_mark = self.marks.front().is_some_and(|(at, _)| *at <= index);
+        self.saved.contains(&index) || index >= self.cut + step || passes_mark
+    }
+
+    fn cut_at(&mut self, index: u64) -> u64 {
+        self.cut = index;
+        while self.marks.front().is_some_and(|(at, _)| *at <= index) {
+            self.marks.pop_front();
+        }
+        index
+    }
+
+    /// The last mark that so many bytes were applied after; the very beginning if there is none.
+    fn mark_before(&self, bytes: u64) -> u64 {
+        let has_enough = |(_, at): &(u64, u64)| self.bytes - at >= bytes;
+        let count = self.marks.partition_point(has_enough);
+        let last = count.checked_sub(1).map(|last| self.marks[last].0);
+        last.unwrap_or_default()
+    }
+
+    fn remember(&mut self, snapshot: u64) {
+        self.saved.push_back(snapshot);
+        while self.saved.len() > 2 {
+            self.saved.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use little_raft_core::{EntryKind, Position};
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn config() -> EngineConfig {
+        EngineConfig {
+            tail_entries: 100,
+            tail_bytes: 10 * MIB as u64,
+            held_bytes_max: 50 * MIB as u64,
+            ..EngineConfig::default()
+        }
+    }
+
+    fn new() -> Compaction {
+        Compaction::new(config(), &Restored::default(), 0, [])
+    }
+
+    /// A durable machine applies and stores entries of this size. Says where the log is cut at last.
+    fn apply(
+        compaction: &mut Compaction,
+        entries: impl IntoIterator<Item = u64>,
+        bytes: usize,
+        follower: Option<MovingFollower>,
+    ) -> u64 {
+        for index in entries {
+            compaction.applied(index, bytes);
+            compaction.stored(index);
+            compaction.due(follower.into_iter());
+        }
+        compaction.cut
+    }
+
+    /// A follower that has so much of its snapshot, and no entries yet.
+    fn receiving(snapshot_bytes: usize) -> Option<MovingFollower> {
+        Some(MovingFollower {
+            match_index: 0,
+            snapshot_bytes: snapshot_bytes as u64,
+        })
+    }
+
+    #[test]
+    fn tail_is_no_larger_than_the_free_space() {
+        let mut log = new();
+        log.free_bytes = Some(MIB as u64);
+        let cut = apply(&mut log, 1..=50, MIB, None);
+        assert_eq!(cut, 48);
+    }
+
+    #[test]
+    fn a_tail_is_left_of_so_many_entries_or_bytes() {
+        let mut log = new();
+        let cut = apply(&mut log, 1..=1_000, 100, None);
+        assert!((800..=900).contains(&cut), "100 to 200 are left: {cut}");
+        let cut = apply(&mut log, 1_001..=1_050, MIB, None);
+        assert!((1_036..=1_040).contains(&cut), "10 to 14 are left: {cut}");
+        assert!(log.marks.len() < 10, "{:?}", log.marks);
+    }
+
+    #[test]
+    fn the_log_for_a_follower_is_as_long_as_its_snapshot_and_a_bound_more() {
+        let cut = apply(&mut new(), 1..=200, MIB, receiving(0));
+        assert!((146..=150).contains(&cut), "50 to 54 are left: {cut}");
+        let cut = apply(&mut new(), 1..=200, MIB, receiving(100 * MIB));
+        assert!((46..=50).contains(&cut), "150 to 154 are left: {cut}");
+        let cut = apply(&mut new(), 1..=200, MIB, receiving(150 * MIB));
+        assert_eq!(cut, 0, "it is not that much yet");
+        let cut = apply(&mut new(), 1..=500_000, 100, receiving(0));
+        assert_eq!(cut, 0, "the number of entries doesn't matter");
+    }
+
+    #[test]
+    fn the_log_for_a_follower_takes_half_of_the_free_disk_at_most() {
+        let (mut log, disk) = (new(), 60);
+        for index in 1..=200 {
+            let cut = apply(&mut log, [index], MIB, receiving(1 << 40));
+            let left = index - cut;
+            assert!(left <= disk / 2 + 4, "{left} MiB of {disk}");
+            log.free_bytes = Some((disk - left) * MIB as u64);
+        }
+        assert!(log.cut < 175, "it takes what it may: {}", log.cut);
+    }
+
+    #[test]
+    fn a_skipped_entry_leaves_the_log_with_the_first_snapshot_behind_it() {
+        let mut log = new();
+        log.skipped = 7;
+        assert_eq!(log.due(receiving(0).into_iter()), None);
+        log.saved(9);
+        assert_eq!(log.due(receiving(0).into_iter()), Some(7));
+    }
+
+    /// Otherwise each start would add a whole tail to the log.
+    #[test]
+    fn what_was_there_before_a_start_counts_too() {
+        let entry = |index| Entry {
+            position: Position::new(index, 1),
+            proposal: 0,
+            kind: EntryKind::Command,
+            time: 0,
+            checksum: 0,
+            payload: Bytes::from(vec![0; MIB]),
+        };
+        let restored = Restored {
+            tail: (90..=100).map(entry).collect(),
+            last: 100,
+            ..Restored::default()
+        };
+        let mut log = Compaction::new(config(), &restored, 100, []);
+        let cut = apply(&mut log, [101], MIB, None);
+        assert!((87..=91).contains(&cut), "10 to 14 are left: {cut}");
+    }
+}

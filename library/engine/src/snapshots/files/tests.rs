@@ -1,0 +1,220 @@
+//! Received snapshots: whole and of one content, or not there.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use little_raft_core::{Membership, Position};
+
+use super::*;
+use crate::memory_storage::MemoryStorage;
+use crate::raw::Snapshot;
+use crate::snapshots::pieces::FullSnapshot;
+use crate::storage::Storage;
+use crate::tests::Nothing;
+
+const AT: Position = Position { term: 1, index: 5 };
+const LEADER: ReplicaId = ReplicaId(2);
+const NEXT_LEADER: ReplicaId = ReplicaId(3);
+
+struct Receiver {
+    storage: MemoryStorage,
+    store: Files,
+}
+
+impl Receiver {
+    fn new() -> Self {
+        let storage = MemoryStorage::new();
+        Self {
+            store: Files::new(storage.reader(), storage.snapshots()),
+            storage,
+        }
+    }
+
+    fn take(&mut self, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
+        take(&mut self.store, from, piece)
+    }
+
+    fn received(&self) -> Option<Vec<u8>> {
+        let mut stream = self.storage.snapshots().open(AT).ok()?;
+        let mut read = Vec::new();
+        stream.read_to_end(&mut read).expect("memory is read");
+        Some(read)
+    }
+}
+
+fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
+    match store.run::<Nothing>(FileWork::Piece(from, piece.into())) {
+        EngineInput::PieceStored(stored) => stored.reply.outcome,
+        _ => panic!("a piece was to be stored"),
+    }
+}
+
+fn whole(state: &str) -> Vec<u8> {
+    let (mut stream, view) = (Vec::new(), state.as_bytes().to_vec());
+    let sessions = Bytes::new();
+    let written = FullSnapshot { sessions, view }.write_to(&mut stream);
+    written.expect("memory takes it");
+    stream
+}
+
+fn kept(stream: &[u8]) -> Content {
+    let trailer = stream.last_chunk().expect("it has a trailer");
+    Content::Stored {
+        length: stream.len() as u64,
+        checksum: u32::from_le_bytes(*trailer),
+    }
+}
+
+/// The bytes of `stream` in `range`, as a piece of `content`.
+fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
+    InstallSnapshot {
+        number: 1,
+        base: Base {
+            position: AT,
+            ..Base::default()
+        },
+        content,
+        offset: range.start as u64,
+        data: Bytes::copy_from_slice(&stream[range.clone()]),
+        done: range.end == stream.len(),
+    }
+}
+
+fn question(piece: &InstallSnapshot) -> InstallSnapshot {
+    InstallSnapshot {
+        offset: 0,
+        data: Bytes::new(),
+        done: false,
+        ..piece.clone()
+    }
+}
+
+#[test]
+fn a_received_snapshot_is_whole_or_not_there() {
+    let mut receiver = Receiver::new();
+    let sound = whole("a state");
+    for place in 0..sound.len() {
+        let mut bad = sound.clone();
+        bad[place] ^= 1;
+        let content = Content::Streamed(place as u64);
+        receiver.take(LEADER, piece(content, &bad, 0..9));
+        let outcome = receiver.take(LEADER, piece(content, &bad, 9..bad.len()));
+        assert_eq!(outcome, SnapshotOutcome::Refused, "byte {place}");
+        assert_eq!(receiver.received(), None, "byte {place}");
+    }
+    let content = kept(&sound);
+    receiver.take(LEADER, piece(content, &sound, 0..9));
+    let outcome = receiver.take(LEADER, piece(content, &sound, 9..sound.len()));
+    assert!(outcome == SnapshotOutcome::Received);
+    assert_eq!(receiver.received(), Some(sound));
+}
+
+#[test]
+fn one_content_is_gone_on_with_by_whoever_has_it() {
+    let mut receiver = Receiver::new();
+    let stream = whole("a state");
+    let content = kept(&stream);
+    receiver.take(LEADER, piece(content, &stream, 0..9));
+    let rest = piece(content, &stream, 9..stream.len());
+    let other = InstallSnapshot { number: 77, ..rest };
+    let outcome = receiver.take(NEXT_LEADER, question(&other));
+    assert_eq!(outcome, SnapshotOutcome::Stored(9));
+    let outcome = receiver.take(NEXT_LEADER, other);
+    assert!(outcome == SnapshotOutcome::Received);
+    assert_eq!(receiver.received(), Some(stream));
+}
+
+#[test]
+fn contents_of_one_position_are_never_put_together() {
+    let (one, two) = (whole("one state"), whole("the state"));
+    assert_eq!(one.len(), two.len());
+    let mut members = Base {
+        position: AT,
+        membership: Membership::default(),
+        ..Base::default()
+    };
+    members.membership.version = 7;
+    let with_other_members = InstallSnapshot {
+        base: members,
+        ..piece(kept(&one), &two, 9..two.len())
+    };
+    for (what, from, other) in [
+        ("kept", LEADER, piece(kept(&two), &two, 9..two.len())),
+        (
+            "made",
+            LEADER,
+            piece(Content::Streamed(1), &two, 9..two.len()),
+        ),
+        ("of other members", LEADER, with_other_members),
+    ] {
+        let mut receiver = Receiver::new();
+        receiver.take(LEADER, piece(kept(&one), &one, 0..9));
+        let outcome = receiver.take(from, other.clone());
+        assert_eq!(
+            outcome,
+            SnapshotOutcome::Stored(0),
+            "{what}: it has nothing of it"
+        );
+        let rest = piece(kept(&one), &one, 9..one.len());
+        let outcome = receiver.take(LEADER, question(&rest));
+        assert_eq!(
+            outcome,
+            SnapshotOutcome::Stored(9),
+            "{what}: what it has stays"
+        );
+        let outcome = receiver.take(from, question(&other));
+        assert_eq!(
+            outcome,
+            SnapshotOutcome::Stored(0),
+            "{what}: it begins anew"
+        );
+        let outcome = receiver.take(LEADER, rest);
+        assert_eq!(
+            outcome,
+            SnapshotOutcome::Stored(0),
+            "{what}: the first is gone"
+        );
+        assert_eq!(receiver.received(), None);
+    }
+}
+
+#[test]
+fn what_is_made_as_it_is_sent_is_gone_on_with_by_its_sender_alone() {
+    let mut receiver = Receiver::new();
+    let stream = whole("a state");
+    let content = Content::Streamed(1);
+    receiver.take(LEADER, piece(content, &stream, 0..9));
+    let rest = piece(content, &stream, 9..stream.len());
+    let outcome = receiver.take(LEADER, question(&rest));
+    assert_eq!(outcome, SnapshotOutcome::Stored(9));
+    let outcome = receiver.take(NEXT_LEADER, question(&rest));
+    assert_eq!(outcome, SnapshotOutcome::Stored(0));
+}
+
+#[test]
+fn pieces_that_cannot_be_are_refused() {
+    let mut receiver = Receiver::new();
+    let stream = whole("a state");
+    let content = kept(&stream);
+    receiver.take(LEADER, piece(content, &stream, 0..9));
+    let beyond = InstallSnapshot {
+        offset: u64::MAX,
+        ..piece(content, &stream, 9..stream.len())
+    };
+    assert_eq!(receiver.take(LEADER, beyond), SnapshotOutcome::Stored(9));
+    let too_long = InstallSnapshot {
+        offset: 9,
+        ..piece(content, &stream, 0..stream.len())
+    };
+    assert_eq!(receiver.take(LEADER, too_long), SnapshotOutcome::Refused);
+    let endless = Content::Stored {
+        length: u64::MAX,
+        checksum: 7,
+    };
+    let outcome = receiver.take(LEADER, piece(endless, &stream, 0..9));
+    assert_eq!(
+        outcome,
+        SnapshotOutcome::Stored(9),
+        "nothing is reserved for it"
+    );
+}

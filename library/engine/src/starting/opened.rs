@@ -1,0 +1,137 @@
+//! Completes what a storage has restored, and refuses what contradicts itself. Later, a forgotten part would end in a panic,
+//! or in a log that begins anew.
+
+use little_raft_core::{Entry, EntryKind, Membership, Position, ReplicaId, Restored};
+
+use crate::error::StartError;
+use crate::storage::Opened;
+
+/// Fills in what follows from the rest: the initial members, and all about a log that is restored as a whole.
+pub(crate) fn complete(opened: &mut Opened) {
+    let Opened {
+        identity, restored, ..
+    } = opened;
+    let base = &mut restored.base;
+    if base.position.index == 0 && base.membership.members.is_empty() {
+        base.membership = Membership::initial(identity.initial_members.iter().cloned());
+    }
+    let begin = base.position.index + 1;
+    if restored.last == 0 {
+        let newest = restored.tail.last().map(|entry| entry.position.index);
+        restored.last = newest.unwrap_or(base.position.index);
+    }
+    if restored.tail.first().map(|entry| entry.position.index) != Some(begin) {
+        return;
+    }
+    if restored.terms.is_empty() {
+        let positions = restored.tail.iter().map(|entry| entry.position);
+        restored.terms = positions.collect();
+        restored.terms.dedup_by_key(|position| position.term);
+    }
+    if restored.memberships.is_empty() {
+        restored.memberships = memberships(&restored.tail).cloned().collect();
+    }
+}
+
+/// Checks the parts against each other.
+///
+/// # Errors
+/// If two of them can't both be true. The error names one.
+pub(crate) fn check(opened: &Opened, replica: ReplicaId) -> Result<(), StartError> {
+    let (identity, restored) = (&opened.identity, &opened.restored);
+    let (hard_state, base) = (restored.hard_state, &restored.base);
+    let (begin, last) = (base.position, restored.last);
+    let newest_term = restored.terms.last().map_or(begin.term, |first| first.term);
+    let rules = [
+        (
+            "identity.replica",
+            identity.replica == replica,
+            "is not this replica",
+        ),
+        (
+            "identity.directory_id",
+            identity.directory_id != 0,
+            "is zero, and must stay as it was at the first start",
+        ),
+        (
+            "identity.boot",
+            identity.boot != 0,
+            "is zero, and must rise with each start",
+        ),
+        (
+            "restored.base.membership",
+            begin.index == 0 || !base.membership.members.is_empty(),
+            "has no members",
+        ),
+        (
+            "restored.last",
+            last >= begin.index,
+            "lies before the log's begin",
+        ),
+        (
+            "restored.terms",
+            are_terms_sound(restored),
+            "must name the first entry of each term, from the log's begin on",
+        ),
+        (
+            "restored.tail",
+            is_tail_sound(restored),
+            "must be the newest entries, without a gap and up to `last`",
+        ),
+        (
+            "restored.memberships",
+            are_memberships_sound(restored),
+            "must be all entries of that kind in the log, in order",
+        ),
+        (
+            "restored.hard_state.term",
+            hard_state.term >= newest_term,
+            "is lower than that of the log's last entry",
+        ),
+        (
+            "restored.hard_state.committed",
+            hard_state.committed <= last,
+            "lies behind the log's end",
+        ),
+    ];
+    match rules.into_iter().find(|(_, holds, _)| !holds) {
+        Some((part, _, problem)) => Err(StartError::Contradiction { part, problem }),
+        None => Ok(()),
+    }
+}
+
+fn memberships(entries: &[Entry]) -> impl Iterator<Item = &Entry> {
+    entries
+        .iter()
+        .filter(|entry| entry.kind == EntryKind::Membership)
+}
+
+fn are_terms_sound(restored: &Restored) -> bool {
+    let (begin, terms) = (restored.base.position, &restored.terms);
+    let Some((first, newest)) = terms.first().zip(terms.last()) else {
+        return restored.last == begin.index;
+    };
+    let rises = |pair: &[Position]| pair[0].index < pair[1].index && pair[0].term < pair[1].term;
+    let begins = first.index == begin.index + 1 && first.term >= begin.term.max(1);
+    begins && newest.index <= restored.last && terms.windows(2).all(rises)
+}
+
+fn is_tail_sound(restored: &Restored) -> bool {
+    let backwards = (0..=restored.last).rev();
+    let mut positions = restored.tail.iter().rev().map(|entry| entry.position);
+    let mut indices = backwards.take_while(|index| *index > restored.base.position.index);
+    positions
+        .all(|at| indices.next() == Some(at.index) && restored.term_at(at.index) == Some(at.term))
+}
+
+fn are_memberships_sound(restored: &Restored) -> bool {
+    let known = &restored.memberships;
+    let mut before = restored.base.position.index;
+    let is_next = |entry: &Entry| {
+        let index = entry.position.index;
+        let is_above = std::mem::replace(&mut before, index) < index;
+        is_above && index <= restored.last && entry.membership().is_some()
+    };
+    let in_tail = memberships(&restored.tail);
+    known.iter().all(is_next) && in_tail.into_iter().all(|entry| known.contains(entry))
+}

@@ -1,0 +1,191 @@
+//! Brings log, snapshots and state machine to one position when a replica starts (rule 10).
+
+use crate::machine::sessions::library_state;
+use crate::raw::Kind;
+use std::io;
+
+use little_raft_core::{Base, Entry, Membership, Position, Restored, Write};
+
+use crate::error::{StartError, StorageError};
+use crate::machine::sessions::Sessions;
+use crate::raw::RawStateMachine;
+use crate::snapshots::pieces;
+use crate::storage::{Opened, SnapshotFiles};
+
+/// The position from which a replica continues.
+#[derive(Debug)]
+pub struct Recovery {
+    /// The state that the algorithm begins with.
+    pub restored: Restored,
+    /// The position that the state machine has applied, and the membership there.
+    pub at: Base,
+    /// The sessions there.
+    pub sessions: Sessions,
+    /// To be appended before anything else: the log begins anew.
+    pub reset: Option<Write>,
+}
+
+/// Brings `machine` to the newest state that is remembered, and the log to the machine.
+///
+/// A crash can fall between a received snapshot's becoming durable and the log's beginning after it. Then the
+/// snapshot (or a durable machine restored from it) is ahead of the log, or contradicts it, and the log begins anew.
+///
+/// # Errors
+/// If the snapshot that the log continues from is missing or corrupt, if the state machine cannot
+/// be restored, or if it has applied entries that the log has lost.
+pub fn recover<M: RawStateMachine>(
+    machine: &mut M,
+    opened: &Opened,
+    files: &dyn SnapshotFiles,
+) -> Result<Recovery, StartError> {
+    let mut restored = opened.restored.clone();
+    if M::Kind::IS_WITNESS {
+        return Ok(Recovery {
+            at: restored.base.clone(),
+            restored,
+            sessions: Sessions::default(),
+            reset: None,
+        });
+    }
+    let own = own_base(machine, &restored.base)?;
+    let (at, sessions) = match snapshot_needed(machine, &own.0, opened) {
+        true => restore_newest(machine, opened, files)?.unwrap_or(own),
+        false => own,
+    };
+    if at.position.index < restored.base.position.index {
+        let stored = opened.snapshots.last().map(|snapshot| snapshot.position);
+        let (begins, ends) = (
+            restored.base.position,
+            at.position.max(stored.unwrap_or_default()),
+        );
+        let damage = damage_of(files, begins);
+        return Err(StartError::Damaged(format!(
+            "the log begins after {begins}, but the newest state is from {ends}: a snapshot is missing or damaged \
+             ({damage}); while another member has the state, it heals by itself, or else remove this replica from its group, \
+             move its data aside and add it anew; otherwise keep all directories, and recover the group or restore a backup"
+        )));
+    }
+    let mut reset = None;
+    if restored.term_at(at.position.index) != Some(at.position.term) {
+        check_no_entries_lost(&at, opened)?;
+        reset = Some(begin_anew(&mut restored, &at));
+    }
+    restored.hard_state.committed = restored.hard_state.committed.max(at.position.index);
+    Ok(Recovery {
+        restored,
+        at,
+        sessions,
+        reset,
+    })
+}
+
+/// Checks that there is a valid reason why the log lacks the last entry of the state at `at`.
+///
+/// A replica applies an entry only after syncing it to its own log, so the state must have come
+/// from a snapshot or from the replica's previous log. Otherwise the log has lost entries, and
+/// possibly later entries and a vote as well, so the replica must not vote.
+fn check_no_entries_lost(at: &Base, opened: &Opened) -> Result<(), StorageError> {
+    let (identity, log) = (&opened.identity, &opened.restored);
+    let newest_snapshot = opened.snapshots.last();
+    let from_snapshot = newest_snapshot.is_some_and(|it| it.position.index >= at.position.index);
+    let own = at.membership.member(identity.replica);
+    let names_this_log = own.is_some_and(|it| it.directory_id == Some(identity.directory_id));
+    let from_previous_log = log.last == 0 && !names_this_log;
+    if from_snapshot || from_previous_log {
+        return Ok(());
+    }
+    let text = format!(
+        "the log has lost entries: the state machine has applied {}, which is not in the log (last \
+         index: {}); keep the data directory, because its state may be the newest copy",
+        at.position, log.last
+    );
+    Err(StorageError::Damaged(text.into()))
+}
+
+/// Describes the damage of the snapshot that the log continues from. The storage has passed over it.
+fn damage_of(files: &dyn SnapshotFiles, position: Position) -> String {
+    let opened = files.open(position).map_err(|error| error.to_string());
+    let read = opened.and_then(|mut stream| {
+        io::copy(&mut stream, &mut io::sink()).map_err(|error| error.to_string())
+    });
+    read.err().unwrap_or_else(|| "it was not restored".into())
+}
+
+/// The state that a durable machine has by itself.
+fn own_base<M: RawStateMachine>(machine: &M, log: &Base) -> Result<(Base, Sessions), StartError> {
+    let begin = Base {
+        membership: log.membership.clone(),
+        ..Base::default()
+    };
+    match M::Kind::durable(machine) {
+        Some((position, library)) if position.index > 0 => {
+            let (base, sessions) = library
+                .read()
+                .map_err(|error| StartError::DamagedState(error.to_string()))?;
+            Ok((Base { position, ..base }, sessions))
+        }
+        _ => Ok((begin, Sessions::default())),
+    }
+}
+
+fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &Base, opened: &Opened) -> bool {
+    let Some(newest) = opened.snapshots.last() else {
+        return false;
+    };
+    let ahead = newest.position.index > own.position.index;
+    let log = &opened.restored;
+    let own_is_in_log = own.position.index >= log.base.position.index;
+    let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
+    // One that the log doesn't go on from is of no use. The machine must stay as it is, for a start after a repair.
+    let is_followed = newest.position.index >= log.base.position.index;
+    ahead && is_followed && (M::Kind::durable(machine).is_none() || !own_is_in_log || !log_reaches)
+}
+
+/// Restores the newest snapshot; the storage has passed over damaged ones.
+fn restore_newest<M: RawStateMachine>(
+    machine: &mut M,
+    opened: &Opened,
+    files: &dyn SnapshotFiles,
+) -> Result<Option<(Base, Sessions)>, StartError> {
+    let Some(base) = opened.snapshots.last() else {
+        return Ok(None);
+    };
+    let stream = files.open(base.position)?;
+    let sessions = match pieces::restore(machine, stream) {
+        // The snapshot names data that the machine has staged, and that is gone.
+        Err(error)
+            if error.kind() == io::ErrorKind::NotFound && M::Kind::stager(machine).is_some() =>
+        {
+            return Ok(None);
+        }
+        restored => restored.map_err(StartError::Machine)?,
+    };
+    M::Kind::commit(machine, base.position, &library_state(base, &sessions))
+        .map_err(StartError::Machine)?;
+    Ok(Some((base.clone(), sessions)))
+}
+
+fn begin_anew(restored: &mut Restored, at: &Base) -> Write {
+    if at.position.term > restored.hard_state.term {
+        restored.hard_state.term = at.position.term;
+        restored.hard_state.vote = None;
+    }
+    restored.hard_state.committed = at.position.index;
+    restored.base = at.clone();
+    restored.last = at.position.index;
+    restored.terms.clear();
+    restored.memberships.clear();
+    restored.tail.clear();
+    Write {
+        number: 0,
+        hard_state: restored.hard_state,
+        base: Some(Box::new(at.clone())),
+        entries: [].into(),
+    }
+}
+
+/// The membership in force at the end of the log.
+pub fn newest_membership(log: &Restored) -> Membership {
+    let newest = log.memberships.last().and_then(Entry::membership);
+    newest.unwrap_or_else(|| log.base.membership.clone())
+}

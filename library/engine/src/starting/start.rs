@@ -1,0 +1,131 @@
+//! Makes the parts of a replica from its storage and its state machine: for the runtime's threads, and for the simulator.
+
+use crate::raw::Kind;
+use std::sync::Arc;
+
+use little_raft_core::{Config, Identity, Now};
+
+use crate::config::EngineConfig;
+use crate::engine::Engine;
+use crate::error::{GroupLostEntries, StartError};
+use crate::log_writer::LogWriter;
+use crate::machine::applier::{Applier, ApplierConfig};
+use crate::machine::replicated::Replicated;
+use crate::raw::RawStateMachine;
+use crate::snapshots::files::Files;
+use crate::starting::opened;
+use crate::starting::recovery::{Recovery, newest_membership, recover};
+use crate::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Storage};
+
+/// A replica whose storage is open, and whose machine is at what is remembered.
+pub struct Opening {
+    storage: Box<dyn Storage>,
+    snapshots: Arc<dyn SnapshotFiles>,
+    opened: Opened,
+    recovery: Recovery,
+}
+
+/// A replica's parts.
+pub struct Begun<M: RawStateMachine> {
+    /// Runs the algorithm.
+    pub engine: Engine<M>,
+    /// Appends to the log.
+    pub log: LogWriter,
+    /// Reads entries and stores pieces of snapshots.
+    pub files: Files,
+    /// Applies committed entries.
+    pub applier: Applier<M>,
+    /// Reads the log.
+    pub reader: Arc<dyn LogReader>,
+    /// Keeps the snapshots.
+    pub snapshots: Arc<dyn SnapshotFiles>,
+}
+
+impl Opening {
+    /// Opens the storage and brings `machine` to the state that is remembered. `now` gives the start its number.
+    ///
+    /// # Errors
+    /// When storage, snapshots or machine fail, or contradict each other or `bootstrap`. Each error says what to do.
+    pub fn open<M: RawStateMachine>(
+        mut storage: Box<dyn Storage>,
+        bootstrap: &Bootstrap,
+        machine: &mut M,
+        now: Now,
+    ) -> Result<Self, StartError> {
+        let mut opened = storage.open(bootstrap)?;
+        opened::complete(&mut opened);
+        opened::check(&opened, bootstrap.replica)?;
+        check_part::<M>(&opened)?;
+        opened.identity.number_start(now.wall);
+        if let Some(at) = opened.restored.hard_state.diverged_at {
+            return Err(GroupLostEntries { at }.into());
+        }
+        let snapshots = storage.snapshots();
+        let mut recovery = recover(machine, &opened, &*snapshots)?;
+        if let Some(reset) = recovery.reset.take() {
+            storage.append(&[reset])?;
+        }
+        Ok(Self {
+            storage,
+            snapshots,
+            opened,
+            recovery,
+        })
+    }
+
+    /// The replica's identity.
+    pub fn identity(&self) -> &Identity {
+        &self.opened.identity
+    }
+
+    /// Begins with the machine that [`open`](Self::open) was given, and with these settings.
+    ///
+    /// # Errors
+    /// When the algorithm refuses them.
+    pub fn begin<M: RawStateMachine>(
+        self,
+        machine: M,
+        config: Config,
+        engine: EngineConfig,
+        applier: ApplierConfig,
+        now: Now,
+    ) -> Result<Begun<M>, StartError> {
+        let Recovery {
+            restored,
+            at,
+            sessions,
+            ..
+        } = self.recovery;
+        let newest = self.opened.snapshots.last().cloned();
+        let saved = self.opened.snapshots.iter().map(|base| base.position.index);
+        let mut engine = Engine::new(config, engine, restored, at.position.index, saved, now)
+            .map_err(StartError::Config)?;
+        if machine.digest().is_some() {
+            engine.compare_digests();
+        }
+        let (reader, snapshots) = (self.storage.reader(), self.snapshots);
+        let state = Replicated::new(machine, at, sessions, applier.sessions_max);
+        Ok(Begun {
+            engine,
+            files: Files::new(reader.clone(), snapshots.clone()),
+            applier: Applier::new(state, applier, reader.clone(), snapshots.clone(), newest),
+            reader,
+            snapshots,
+            log: LogWriter::new(self.storage),
+        })
+    }
+}
+
+/// A member stays what it was when it joined, a witness or a full replica.
+fn check_part<M: RawStateMachine>(opened: &Opened) -> Result<(), StartError> {
+    let id = opened.identity.replica;
+    let members = newest_membership(&opened.restored);
+    // A replica that is catching up may have a membership of a former replica with its id.
+    let own = members.member(id);
+    let own = own.filter(|member| member.may_be(opened.identity.directory_id));
+    match own.map(|member| member.witness) {
+        Some(true) if !M::Kind::IS_WITNESS => Err(StartError::IsWitness { id }),
+        Some(false) if M::Kind::IS_WITNESS => Err(StartError::NoWitness { id }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,207 @@
+//! The typed state machine, and its implementation of the raw trait.
+
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use little_raft_core::Question;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::context::Context;
+use crate::encoding::{Encoding, deserialize, serialize};
+use crate::raw::{self, InMemory, Snapshot};
+
+/// The nesting limit of a state.
+const STATE_DEPTH_MAX: usize = 256;
+
+/// The state to replicate, and the commands that change it (Raft §2).
+///
+/// The state lives in memory. The library logs every command, takes snapshots by cloning the state
+/// and serializing the clone in the background, and rebuilds the state from both after a restart.
+/// Only [`apply`](Self::apply) is required:
+///
+/// ```
+/// use little_raft::{Context, StateMachine};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Clone, Default, Serialize, Deserialize)]
+/// struct Counter(u64);
+///
+/// impl StateMachine for Counter {
+///     type Command = u64;
+///     type Response = u64;
+///
+///     fn apply(&mut self, add: u64, _: &Context) -> u64 {
+///         self.0 = self.0.saturating_add(add);
+///         self.0
+///     }
+/// }
+/// ```
+///
+/// Commands, responses and the state are encoded as MessagePack with field names. A command that
+/// cannot be decoded again is rejected when it is proposed. To use another encoding or to keep the
+/// state on disk, implement [`RawStateMachine`](raw::RawStateMachine) instead.
+pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
+    /// A request to change the state.
+    type Command: Serialize + DeserializeOwned + Send + 'static;
+    /// The result of a command.
+    type Response: Serialize + DeserializeOwned + Send + 'static;
+
+    /// The highest version of the state machine that this binary supports.
+    const VERSION: u32 = 0;
+
+    /// Whether each snapshot is decoded before it replaces the log.
+    ///
+    /// If decoding fails, the replica keeps its log and reports the error. The check temporarily
+    /// holds the encoded state and a decoded copy in memory, so a large state may opt out.
+    const VERIFY_SNAPSHOTS: bool = true;
+
+    /// Applies a committed command, and returns the response for the caller that proposed it.
+    ///
+    /// It runs on every replica and again after a restart, so it must be deterministic and must
+    /// not have external side effects. In particular, use [`Context::time`] instead of the system
+    /// clock, and don't depend on random numbers or on the iteration order of a `HashMap`.
+    ///
+    /// A panic stops every replica that reaches the command, so return an error in the response if
+    /// a command is invalid. Don't wait for a replica here, because that would deadlock.
+    fn apply(&mut self, command: Self::Command, context: &Context) -> Self::Response;
+
+    /// Returns the lowest [version](Self::VERSION) that can apply `command`.
+    fn min_version(command: &Self::Command) -> u32 {
+        let _ = command;
+        0
+    }
+
+    /// Returns the time at which [`wake`](Self::wake) should be called, if any. The library checks
+    /// it after each batch of commands, so timers survive restarts and failovers.
+    ///
+    /// ```
+    /// # use std::collections::BTreeMap;
+    /// # use std::time::{Duration, SystemTime};
+    /// # use little_raft::{Context, StateMachine};
+    /// /// Leases that expire after ten seconds.
+    /// #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+    /// struct Leases(BTreeMap<String, SystemTime>);
+    ///
+    /// impl StateMachine for Leases {
+    ///     type Command = String;
+    ///     type Response = ();
+    ///
+    ///     fn apply(&mut self, holder: String, context: &Context) {
+    ///         self.0.insert(holder, context.time + Duration::from_secs(10));
+    ///     }
+    ///
+    ///     fn wake_at(&self) -> Option<SystemTime> {
+    ///         self.0.values().min().copied()
+    ///     }
+    ///
+    ///     fn wake(&mut self, context: &Context) {
+    ///         self.0.retain(|_, expiry| *expiry > context.time);
+    ///     }
+    /// }
+    /// ```
+    fn wake_at(&self) -> Option<SystemTime> {
+        None
+    }
+
+    /// Handles the timer, once [`Context::time`] has reached [`wake_at`](Self::wake_at).
+    ///
+    /// It runs at the same log index on every replica, under the rules of [`apply`](Self::apply).
+    fn wake(&mut self, context: &Context) {
+        let _ = context;
+    }
+
+    /// Returns a hash of the state, which enables the detection of diverged replicas.
+    ///
+    /// Replicas periodically compare their digests at the same index, and a replica that differs
+    /// from the majority is repaired. This call blocks `apply`, so maintain the hash incrementally
+    /// if the state is large.
+    fn digest(&self) -> Option<u64> {
+        None
+    }
+
+    /// Answers a leader query (`Replica::ask_leader`), which bypasses the log.
+    ///
+    /// Only the leader is queried, so the answer may depend on data that is not replicated.
+    fn answer(&self, question: &Question) -> Bytes {
+        let _ = question;
+        Bytes::new()
+    }
+
+    /// Replaces the state with one that was decoded from a snapshot.
+    ///
+    /// Override it to keep local fields that are marked `#[serde(skip)]`, such as channels.
+    fn restore(&mut self, snapshot: Self) {
+        *self = snapshot;
+    }
+}
+
+impl<M: StateMachine> raw::RawStateMachine for M {
+    type Kind = InMemory;
+    type Command = <M as StateMachine>::Command;
+    type Response = <M as StateMachine>::Response;
+    type Snapshot = ClonedState<M>;
+
+    const COMMAND_ENCODING: Encoding<Self::Command> = Encoding::MESSAGE_PACK;
+    const RESPONSE_ENCODING: Option<Encoding<Self::Response>> = Some(Encoding::MESSAGE_PACK);
+    const VERSION: u32 = <M as StateMachine>::VERSION;
+
+    fn apply(&mut self, command: Self::Command, context: &Context) -> io::Result<Self::Response> {
+        Ok(StateMachine::apply(self, command, context))
+    }
+
+    fn snapshot(&self) -> io::Result<ClonedState<M>> {
+        Ok(ClonedState(self.clone()))
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let state = deserialize(BufReader::new(snapshot), STATE_DEPTH_MAX).map_err(|error| {
+            let hint = "fields that a newer version adds need `#[serde(default)]`";
+            io::Error::other(format!("cannot decode the snapshot: {error} ({hint})"))
+        })?;
+        StateMachine::restore(self, state);
+        Ok(())
+    }
+
+    fn min_version(command: &Self::Command) -> u32 {
+        <M as StateMachine>::min_version(command)
+    }
+
+    fn wake_at(&self) -> Option<SystemTime> {
+        StateMachine::wake_at(self)
+    }
+
+    fn wake(&mut self, context: &Context) {
+        StateMachine::wake(self, context);
+    }
+
+    fn digest(&self) -> Option<u64> {
+        StateMachine::digest(self)
+    }
+
+    fn answer(&self, question: &Question) -> Bytes {
+        StateMachine::answer(self, question)
+    }
+}
+
+/// The snapshot of a [`StateMachine`].
+#[derive(Debug)]
+pub struct ClonedState<M>(M);
+
+impl<M: StateMachine> Snapshot for ClonedState<M> {
+    fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
+        if !M::VERIFY_SNAPSHOTS {
+            let mut out = BufWriter::new(out);
+            serialize(&self.0, &mut out)?;
+            return out.flush();
+        }
+        // The log is deleted in favour of this snapshot, so prove first that it is usable.
+        let mut bytes = Vec::new();
+        serialize(&self.0, &mut bytes)?;
+        deserialize::<M>(&bytes[..], STATE_DEPTH_MAX).map_err(|error| {
+            io::Error::other(format!("the serialized state cannot be decoded: {error}"))
+        })?;
+        out.write_all(&bytes)
+    }
+}

@@ -1,0 +1,591 @@
+//! Tests of the engine's promises to its users, and of the applier.
+
+use std::collections::VecDeque;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::channel;
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
+
+use little_raft_core::message::{
+    AppendEntries, AppendEntriesReply, AppendOutcome, Body, InstallSnapshotReply, RequestVote,
+    RequestVoteReply, SnapshotOutcome, Stamp,
+};
+use little_raft_core::{
+    Apply, Base, Codec, Config, Entry, EntryKind, Identity, Input, Member, Membership, Message,
+    Now, Position, ReplicaId, Restored, State, Timing, Write,
+};
+
+use super::*;
+use crate::error::{Bound, ProposeError, ReadError, StopReason, UnknownCause};
+use crate::memory_storage::MemoryStorage;
+use crate::pending::{Answer, Pending};
+use crate::raw::RawStateMachine;
+use crate::storage::Storage;
+
+mod proposals;
+
+pub(crate) struct Nothing;
+
+use crate::{encoding::Encoding, raw::InMemory};
+use bytes::Bytes;
+impl RawStateMachine for Nothing {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = ();
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &crate::Context) -> io::Result<()> {
+        Ok(())
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+    fn restore(&mut self, _: &mut dyn io::Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The moment when the engines of these tests start.
+pub(crate) const START: Now = Now {
+    monotonic: 1_000_000_000_000,
+    wall: 0,
+};
+
+fn replicated(membership: Membership) -> Replicated<Nothing> {
+    let at = Base {
+        membership,
+        ..Base::default()
+    };
+    Replicated::new(Nothing, at, Sessions::default(), 1)
+}
+
+/// At most one read and 4,000 bytes of proposals may be open.
+pub(crate) fn engine(election: Duration) -> Engine<Nothing> {
+    engine_of(election, 0)
+}
+
+/// With so many entries in its log, all of them applied.
+fn engine_of(election: Duration, applied: u64) -> Engine<Nothing> {
+    let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
+    let identity = Identity {
+        cluster: 1,
+        replica: ReplicaId(1),
+        directory_id: 1,
+        boot: 1,
+        initial_members: initial_members.clone(),
+    };
+    let mut config = Config::new(&identity);
+    config.bootstrap_wait = Duration::ZERO;
+    config.timing = Timing {
+        heartbeat: election / 2,
+        election,
+    };
+    let mut restored = Restored::default();
+    restored.base.membership = Membership::initial(initial_members);
+    if applied > 0 {
+        let entries = (1..=applied).map(|index| entry(Position::new(index, 1)));
+        restored.tail = entries.collect();
+        restored.terms = vec![Position::new(1, 1)];
+        restored.last = applied;
+        (restored.hard_state.term, restored.hard_state.committed) = (1, applied);
+    }
+    let limits = EngineConfig {
+        proposals_bytes_max: 4_000,
+        reads_count_max: 1,
+        ..EngineConfig::default()
+    };
+    Engine::new(config, limits, restored, applied, [], START).expect("it is sound")
+}
+
+fn entry(position: Position) -> Entry {
+    Entry {
+        position,
+        proposal: 0,
+        kind: EntryKind::Command,
+        time: 0,
+        checksum: crc32c::crc32c(b"what was proposed"),
+        payload: bytes::Bytes::from_static(b"what was proposed"),
+    }
+}
+
+fn applier(membership: Membership, storage: &MemoryStorage) -> Applier<Nothing> {
+    let limits = ApplierConfig {
+        snapshot_entries: u64::MAX,
+        snapshot_bytes: (usize::MAX, usize::MAX),
+        ..ApplierConfig::default()
+    };
+    let (reader, snapshots) = (storage.reader(), storage.snapshots());
+    Applier::new(replicated(membership), limits, reader, snapshots, None)
+}
+
+/// A leader without a majority never learns what becomes of its log.
+#[test]
+fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
+    let mut engine = engine(Duration::from_secs(60));
+    let now = Now {
+        monotonic: engine.deadline(),
+        wall: 0,
+    };
+    lead(&mut engine, now);
+    let (command, applied) = Answer::new();
+    let (session, registered) = Answer::new();
+    for (kind, waiter) in [
+        (EntryKind::Command, Waiter::Response(command)),
+        (EntryKind::Session, Waiter::Session(session)),
+    ] {
+        let proposal = Submission::new(kind, bytes::Bytes::new(), waiter);
+        engine.step(now, EngineInput::Propose(proposal));
+    }
+    engine.take_outputs(now).ended.wake_all();
+    assert!(!applied.is_ready() && !registered.is_ready());
+
+    let late = Now {
+        monotonic: now.monotonic + EngineConfig::default().timeout.as_nanos() as u64,
+        wall: 0,
+    };
+    assert!(engine.deadline() <= late.monotonic, "it is woken");
+    engine.wake(late);
+    engine.take_outputs(late).ended.wake_all();
+    assert!(applied.is_ready() && registered.is_ready());
+    assert_eq!(
+        applied.wait(),
+        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+    );
+    assert_eq!(
+        registered.wait(),
+        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+    );
+}
+
+/// Its own wall clock is an hour ahead of the old leader's.
+#[test]
+fn a_new_leader_goes_on_from_the_time_of_the_one_before() {
+    const HOUR: u64 = 3_600_000_000_000;
+    let at = |monotonic: u64| Now {
+        monotonic,
+        wall: 101 * HOUR + monotonic - START.monotonic,
+    };
+    let mut engine = engine(Duration::from_secs(60));
+    let mut heard = heartbeat();
+    if let Body::AppendEntries(append) = &mut heard.body {
+        append.time = 100 * HOUR;
+    }
+    engine.step(at(START.monotonic), EngineInput::message(heard.into()));
+
+    let now = at(engine.deadline());
+    lead(&mut engine, now);
+    let (answer, _pending) = Answer::new();
+    let proposal = Submission::command(bytes::Bytes::new(), answer);
+    engine.step(now, EngineInput::Propose(proposal));
+    let write = engine
+        .take_outputs(now)
+        .write
+        .expect("it is appended")
+        .write;
+    let (time, passed) = (write.entries[0].time, now.monotonic - START.monotonic);
+    let earliest = 100 * HOUR + passed;
+    assert!(
+        (earliest..=earliest + passed / 10).contains(&time),
+        "{time}"
+    );
+}
+
+/// Returns a read that tells how far the machine was.
+fn read() -> (Box<dyn ReadTask<Nothing>>, Pending<u64, ReadError>) {
+    let (answer, pending) = Answer::new();
+    let look = |_: &Nothing, applied| applied;
+    (Box::new(crate::read::Look { look, answer }), pending)
+}
+
+/// On a slow link a leader needs longer to confirm a read than any fixed time.
+#[test]
+fn a_read_is_served_however_late_its_index_comes() {
+    let mut engine = engine(Duration::from_secs(60));
+    engine.step(START, EngineInput::message(heartbeat().into()));
+    let (task, pending) = read();
+    engine.step(START, EngineInput::Read(task));
+    let asked = engine.take_outputs(START).messages;
+    let number = asked.iter().find_map(|message| match message.body {
+        Body::ReadIndex(number) => Some(number),
+        _ => None,
+    });
+    let number = number.expect("the leader is asked");
+
+    let late = Now {
+        monotonic: START.monotonic + Duration::from_secs(4).as_nanos() as u64,
+        wall: 0,
+    };
+    engine.wake(late);
+    engine.take_outputs(late);
+    let reply = Message {
+        body: Body::ReadIndexReply { number, index: 0 },
+        ..heartbeat()
+    };
+    engine.step(late, EngineInput::message(reply.into()));
+    let mut apply = engine.take_outputs(late).apply.into_iter();
+    assert!(!pending.is_ready());
+    assert!(apply.any(|work| matches!(work, ApplyWork::Read(_))));
+}
+
+#[test]
+fn reads_beyond_the_bound_are_refused() {
+    let mut engine = engine(Duration::from_secs(60));
+    let [first, second] = [read(), read()].map(|(task, pending)| {
+        engine.step(START, EngineInput::Read(task));
+        pending
+    });
+    engine.take_outputs(START).ended.wake_all();
+    assert!(second.is_ready() && !first.is_ready());
+    assert_eq!(second.wait(), Err(ReadError::Busy(Bound::Count(1))));
+    engine.stop(false).wake_all();
+    assert_eq!(first.wait(), Err(ReadError::Stopped));
+}
+
+/// Rule 12: a few long questions must not take the memory that many short ones may.
+#[test]
+fn questions_beyond_the_bound_of_bytes_are_refused_until_earlier_ones_have_ended() {
+    let ask = |engine: &mut Engine<Nothing>, now: Now| {
+        let (answer, pending) = Answer::new();
+        engine.step(now, EngineInput::Ask(vec![0; 3_000].into(), answer));
+        engine.take_outputs(now).ended.wake_all();
+        pending
+    };
+    let mut engine = engine(Duration::from_secs(60));
+    let [first, second] = [ask(&mut engine, START), ask(&mut engine, START)];
+    assert!(second.is_ready() && !first.is_ready());
+    assert_eq!(second.wait(), Err(ReadError::Busy(Bound::Bytes(4_000))));
+
+    let late = Now {
+        monotonic: after(START, EngineConfig::default().timeout),
+        wall: 0,
+    };
+    engine.wake(late);
+    engine.take_outputs(late).ended.wake_all();
+    assert!(first.is_ready());
+    assert!(!ask(&mut engine, late).is_ready());
+}
+
+/// Rule 10: if the newer turns out damaged, the older and the log serve.
+#[test]
+fn the_log_is_kept_from_the_older_of_two_snapshots_on() {
+    let mut engine = engine_of(Duration::from_secs(60), 20);
+    let now = START;
+    let mut saved = |index| log_begins_after(&mut engine, now, index);
+    assert_eq!(saved(8), None, "one alone is not enough");
+    assert_eq!(saved(12), Some(8));
+    assert_eq!(saved(20), Some(12));
+}
+
+/// Saves a snapshot of all up to `index`. Returns where the log begins then, if that changes.
+fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Option<u64> {
+    let base = Base {
+        position: Position::new(index, 1),
+        membership: engine.raft().membership().clone(),
+        ..Base::default()
+    };
+    engine.step(now, EngineInput::SnapshotSaved(Ok(base)));
+    let base = engine.take_outputs(now).write?.write.base?;
+    Some(base.position.index)
+}
+
+/// Its state may be another one since, though no command came.
+#[test]
+fn a_member_that_comes_back_is_compared_whatever_is_applied_meanwhile() {
+    let mut engine = engine(Duration::from_secs(60));
+    engine.compare_digests();
+    let now = Now {
+        monotonic: engine.deadline(),
+        wall: 0,
+    };
+    lead(&mut engine, now);
+    reply_from_2(&mut engine, now, AppendOutcome::Matched(1));
+    engine.take_outputs(now);
+    let applied = Applied {
+        index: 1,
+        ..Applied::default()
+    };
+    engine.step(now, EngineInput::Applied(applied));
+    let now = seconds_after(now, 1);
+    engine.wake(now);
+    let write = engine
+        .take_outputs(now)
+        .write
+        .expect("members are bound")
+        .write;
+    let mut kinds = write.entries.iter().map(|entry| entry.kind);
+    assert!(kinds.any(|kind| kind == EntryKind::Digest));
+}
+
+/// A follower that catches up by the log would need a snapshot if the log's head were cut off.
+#[test]
+fn the_log_is_kept_for_a_follower_that_catches_up() {
+    let mut engine = engine_of(Duration::from_secs(60), 20);
+    let now = Now {
+        monotonic: engine.deadline(),
+        wall: 0,
+    };
+    lead(&mut engine, now);
+    // 3 is silent for so long that nothing is kept for it.
+    let now = seconds_after(now, 61);
+    let reached = |engine: &mut Engine<Nothing>, index| {
+        reply_from_2(engine, now, AppendOutcome::Matched(index));
+    };
+    reached(&mut engine, 5);
+    log_begins_after(&mut engine, now, 8);
+    assert_eq!(
+        log_begins_after(&mut engine, now, 12),
+        None,
+        "2 needs what follows 5"
+    );
+    reached(&mut engine, 20);
+    assert_eq!(log_begins_after(&mut engine, now, 16), Some(12));
+}
+
+/// After the snapshot it needs the entries that were written meanwhile.
+#[test]
+fn the_log_is_kept_while_a_snapshot_makes_progress_and_a_minute_longer() {
+    let mut engine = engine_of(Duration::from_secs(60), 30);
+    let now = Now {
+        monotonic: engine.deadline(),
+        wall: 0,
+    };
+    lead(&mut engine, now);
+    let now = seconds_after(now, 61);
+    log_begins_after(&mut engine, now, 8);
+    assert_eq!(log_begins_after(&mut engine, now, 12), Some(8));
+    let (prev, hint) = (30, Position::default());
+    let lacks_all = AppendOutcome::Rejected { prev, hint };
+    reply_from_2(&mut engine, now, lacks_all);
+    // 3 is silent, and 2 needs longer for its snapshot than any fixed time.
+    for (seconds, before, index) in [(0, 0, 16), (59, 100, 20), (118, 200, 24)] {
+        let now = seconds_after(now, seconds);
+        reply_from_2(&mut engine, now, AppendOutcome::Heartbeat);
+        stored_by_2(&mut engine, now, before, before + 100);
+        assert_eq!(log_begins_after(&mut engine, now, index), None);
+    }
+    // It lives, and says so, but its snapshot stands still.
+    for (seconds, index, begin) in [(177, 26, None), (179, 28, Some(26))] {
+        let now = seconds_after(now, seconds);
+        reply_from_2(&mut engine, now, AppendOutcome::Heartbeat);
+        stored_by_2(&mut engine, now, 300, 300);
+        assert_eq!(log_begins_after(&mut engine, now, index), begin);
+    }
+}
+
+fn seconds_after(now: Now, seconds: u64) -> Now {
+    Now {
+        monotonic: now.monotonic + seconds * 1_000_000_000,
+        ..now
+    }
+}
+
+fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) {
+    let reply = Body::AppendEntriesReply(AppendEntriesReply {
+        stamp: Stamp {
+            number: 1,
+            sent: now.monotonic,
+            ..Stamp::default()
+        },
+        promise: 0,
+        is_able_to_lead: true,
+        outcome,
+    });
+    engine.step(now, EngineInput::message(from_2(engine, reply).into()));
+}
+
+/// Sends the next message about a snapshot to 2, which had stored `before` bytes, and now has `bytes`.
+fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) {
+    let base = Base {
+        position: Position::new(12, 1),
+        ..Base::default()
+    };
+    let (sessions, view) = (bytes::Bytes::new(), Vec::new());
+    let source = Source::made(base, 1, FullSnapshot { sessions, view });
+    let label = source.label().clone();
+    engine.take_outputs(now);
+    let reading = match before {
+        0 => Reading::Found(PieceReader {
+            label,
+            offsets: channel().0,
+        }),
+        _ => Reading::Piece(label.piece(before, bytes::Bytes::new(), false).into()),
+    };
+    engine.step(now, EngineInput::Reading(ReplicaId(2), reading));
+    let sent = engine.take_outputs(now).messages;
+    let number = sent.iter().find_map(|message| match &message.body {
+        Body::InstallSnapshot(piece) => Some(piece.number),
+        _ => None,
+    });
+    let reply = Body::InstallSnapshotReply(InstallSnapshotReply {
+        number: number.expect("something is sent"),
+        outcome: SnapshotOutcome::Stored(bytes),
+    });
+    engine.step(now, EngineInput::message(from_2(engine, reply).into()));
+}
+
+/// By the votes of 2.
+fn lead(engine: &mut Engine<Nothing>, now: Now) {
+    engine.wake(now);
+    while engine.raft().state() != State::Leader {
+        let outputs = engine.take_outputs(now);
+        let messages = outputs.messages.into_iter();
+        for vote in messages.filter(|message| message.to == ReplicaId(2)) {
+            if let Body::RequestVote(RequestVote { number, kind, .. }) = vote.body {
+                let granted = true;
+                let reply = Body::RequestVoteReply(RequestVoteReply {
+                    number,
+                    kind,
+                    granted,
+                });
+                engine.step(now, EngineInput::message(from_2(engine, reply).into()));
+            }
+        }
+        if let Some(write) = outputs.write {
+            let flushed = Input::Flushed(write.write.number);
+            engine.step(now, EngineInput::Raft(flushed));
+        }
+    }
+    engine.take_outputs(now);
+}
+
+fn from_2(engine: &Engine<Nothing>, body: Body) -> Message {
+    Message {
+        term: engine.raft().term(),
+        body,
+        ..heartbeat()
+    }
+}
+
+/// It was proposed with one checksum, and is another command by now: that it is applied nowhere is all that helps.
+#[test]
+fn a_command_that_rotted_in_the_log_is_not_applied() {
+    let mut applier = applier(Membership::default(), &MemoryStorage::new());
+    let rotten = Entry {
+        payload: bytes::Bytes::from_static(b"what was propose!"),
+        ..entry(Position::new(1, 1))
+    };
+    let work = ApplyWork::Batch(Batch {
+        apply: Apply::Entries(vec![[rotten].into()]),
+        waiters: VecDeque::new(),
+    });
+    let ended = applier.run(work).map(|_| ()).expect_err("it is refused");
+    assert!(matches!(ended, StopReason::Storage(_)), "{ended}");
+    let text = ended.to_string();
+    assert!(text.contains("at 1@1 is not what was proposed"), "{text}");
+}
+
+/// The snapshot may hold what the read must see, and nobody installs it any more.
+#[test]
+fn a_read_behind_a_snapshot_is_not_served_at_the_end() {
+    let mut applier = applier(Membership::default(), &MemoryStorage::new());
+    let [(before, served), (behind, dropped)] = [read(), read()];
+    let install = ApplyWork::Install(Base::default());
+    let works = [ApplyWork::Read(before), install, ApplyWork::Read(behind)];
+    applier.finish(works).expect("nothing can fail");
+    assert_eq!(served.wait(), Ok(0));
+    assert_eq!(dropped.wait(), Err(ReadError::Stopped));
+}
+
+/// A straggler that reads its log back receives a snapshot, and the log begins after that from then on.
+#[test]
+fn a_snapshot_may_overtake_the_applier() {
+    let (mut storage, at) = (MemoryStorage::new(), Position::new(9, 1));
+    let mut applier = applier(Membership::default(), &storage);
+    let base = Base {
+        position: at,
+        ..Base::default()
+    };
+    let written = storage.append(&[Write {
+        number: 1,
+        hard_state: Default::default(),
+        base: Some(Box::new(base.clone())),
+        entries: [].into(),
+    }]);
+    written.expect("memory takes it");
+    let (sessions, view) = (Sessions::default().to_bytes(), Vec::new());
+    let saved = crate::storage::save(&storage, &base, &mut FullSnapshot { sessions, view });
+    saved.expect("memory takes it");
+    let (answer, pending) = Answer::new();
+    let waiter = (2, Waiter::Response(answer));
+    let (task, seen) = read();
+    for work in [
+        ApplyWork::Batch(Batch {
+            apply: Apply::Stored { first: 1, last: 3 },
+            waiters: [waiter].into(),
+        }),
+        ApplyWork::Batch(Batch {
+            apply: Apply::Entries(vec![[entry(Position::new(4, 1))].into()]),
+            waiters: VecDeque::new(),
+        }),
+        ApplyWork::Read(task),
+        ApplyWork::Install(base),
+    ] {
+        applier.run(work).map(|_| ()).expect("it goes on");
+    }
+    assert_eq!(
+        pending.wait(),
+        Err(ProposeError::Unknown(UnknownCause::Snapshot))
+    );
+    assert_eq!(seen.wait(), Ok(9), "not before");
+    assert_eq!(applier.applied(), at);
+}
+
+/// Looks up how far the state machine is when it is woken.
+struct Look {
+    shown: Arc<AtomicU64>,
+    seen: AtomicU64,
+}
+
+impl Wake for Look {
+    fn wake(self: Arc<Self>) {
+        let applied = self.shown.load(Ordering::SeqCst);
+        self.seen.store(applied, Ordering::SeqCst);
+    }
+}
+
+#[test]
+fn whoever_is_answered_finds_its_command_applied_in_the_status() {
+    let mut applier = applier(Membership::default(), &MemoryStorage::new());
+    let look = Arc::new(Look {
+        shown: applier.shown(),
+        seen: AtomicU64::new(0),
+    });
+    let (answer, pending) = Answer::new();
+    let waker = Waker::from(look.clone());
+    let polled = pin!(pending).poll(&mut Context::from_waker(&waker));
+    assert!(polled.is_pending());
+    let at = Position::new(1, 1);
+    let work = ApplyWork::Batch(Batch {
+        apply: Apply::Entries(vec![[entry(at)].into()]),
+        waiters: [(at.index, Waiter::Response(answer))].into(),
+    });
+    applier.run(work).map(drop).expect("it is applied");
+    assert_eq!(look.seen.load(Ordering::SeqCst), 1);
+}
+
+pub(crate) fn heartbeat() -> Message {
+    Message {
+        cluster: 1,
+        from: ReplicaId(2),
+        to: ReplicaId(1),
+        from_directory_id: 2,
+        bound_in: 0,
+        to_directory_id: None,
+        boot: 1,
+        term: 1,
+        body: Body::AppendEntries(AppendEntries {
+            stamp: Stamp::default(),
+            prev: Position::default(),
+            committed: 0,
+            compact_to: 0,
+            time: 0,
+            acknowledged: None,
+            entries: [].into(),
+        }),
+    }
+}

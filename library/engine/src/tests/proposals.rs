@@ -1,0 +1,381 @@
+//! The fate of a follower's commands, with leaders that these tests play by hand (rule 9).
+
+use little_raft_core::message::Forward;
+use little_raft_core::{Refusal, prefix_of};
+
+use super::*;
+use crate::stopwatch::Stopwatch;
+
+const ELECTION: Duration = Duration::from_secs(1);
+
+/// Replica 1, its state machine, and the proposals that it has forwarded.
+struct Follower {
+    engine: Engine<Nothing>,
+    applier: Applier<Nothing>,
+    now: Now,
+    /// The term of its leader, and the last entry that a leader has sent.
+    term: u64,
+    last: Position,
+    forwards: Vec<Forward>,
+    /// While its disk hangs, this has the flushes that it owes.
+    late_flushes: Option<Vec<EngineInput<Nothing>>>,
+}
+
+impl Follower {
+    fn new() -> Self {
+        let mut follower = Self {
+            engine: engine(ELECTION),
+            applier: applier(Membership::default(), &MemoryStorage::new()),
+            now: START,
+            term: 1,
+            last: Position::default(),
+            forwards: Vec::new(),
+            late_flushes: None,
+        };
+        follower.append(&[], 0);
+        follower
+    }
+
+    fn propose(&mut self, command: &'static str) -> Pending<(), ProposeError> {
+        let (answer, pending) = Answer::new();
+        self.step(EngineInput::Propose(Submission::command(
+            command.into(),
+            answer,
+        )));
+        pending
+    }
+
+    /// Proposes a command, and returns a function that reads its times in milliseconds.
+    fn propose_timed(&mut self, command: &'static str) -> impl Fn() -> [Option<u128>; 4] + use<> {
+        let stopwatch = Stopwatch::start(self.now.monotonic);
+        let mut submission = Submission::command(command.into(), Answer::new().0);
+        submission.stopwatch = Some(stopwatch.clone());
+        self.step(EngineInput::Propose(submission));
+        move || {
+            let times = stopwatch.times();
+            let times = [times.sent, times.appended, times.flushed, times.committed];
+            times.map(|time| time.map(|it| it.as_millis()))
+        }
+    }
+
+    /// Takes the proposals that were forwarded since the last call. They must have these commands.
+    fn forwarded<const N: usize>(&mut self, commands: [&str; N]) -> [Forward; N] {
+        let forwards = std::mem::take(&mut self.forwards);
+        let payloads: Vec<_> = forwards.iter().map(|it| &it.proposal.payload).collect();
+        assert_eq!(payloads, commands);
+        forwards.try_into().expect("as many as the commands")
+    }
+
+    /// The leader sends these proposals as entries, and has committed up to this index.
+    fn append(&mut self, forwards: &[&Forward], committed: u64) {
+        let prev = self.last;
+        let entries = forwards.iter().map(
+            |Forward {
+                 number, proposal, ..
+             }| {
+                self.last = Position::new(self.last.index + 1, self.term);
+                Entry {
+                    position: self.last,
+                    proposal: *number,
+                    kind: proposal.kind,
+                    time: 0,
+                    checksum: proposal.checksum,
+                    payload: proposal.payload.clone(),
+                }
+            },
+        );
+        let append = AppendEntries {
+            stamp: Stamp::default(),
+            prev,
+            committed,
+            compact_to: 0,
+            time: 0,
+            acknowledged: None,
+            entries: entries.collect(),
+        };
+        self.hear(Body::AppendEntries(append));
+    }
+
+    /// Another leader is elected, whose log ends with `last`. Its first entry follows, and is not committed.
+    fn elect(&mut self, last: Position) {
+        (self.term, self.last) = (self.term + 1, last);
+        let proposal = little_raft_core::Proposal::new(EntryKind::Noop, 0, "".into());
+        self.append(
+            &[&Forward {
+                process: 0,
+                number: 0,
+                proposal,
+            }],
+            0,
+        );
+    }
+
+    fn commit(&mut self) {
+        self.append(&[], self.last.index);
+    }
+
+    fn hear(&mut self, body: Body) {
+        let message = Message {
+            term: self.term,
+            body,
+            ..heartbeat()
+        };
+        self.step(EngineInput::message(message.into()));
+    }
+
+    /// Lets time pass while the leader lives.
+    fn pass(&mut self, time: Duration) {
+        self.now.monotonic = after(self.now, time);
+        self.append(&[], 0);
+    }
+
+    /// Gives an input, and does all work that follows from it.
+    fn step(&mut self, input: EngineInput<Nothing>) {
+        let mut inputs = vec![input];
+        while !inputs.is_empty() || self.engine.deadline() <= self.now.monotonic {
+            inputs
+                .drain(..)
+                .for_each(|it| self.engine.step(self.now, it));
+            self.engine.wake(self.now);
+            let outputs = self.engine.take_outputs(self.now);
+            for message in outputs.messages {
+                if let Body::Forward(forward) = message.body {
+                    self.forwards.push(forward);
+                }
+            }
+            let flushed = |work: LogWork| Input::Flushed(work.write.number);
+            let flushes = self.late_flushes.as_mut().unwrap_or(&mut inputs);
+            flushes.extend(outputs.write.map(flushed).map(EngineInput::Raft));
+            for work in outputs
+                .apply
+                .into_iter()
+                .filter(|it| matches!(it, ApplyWork::Batch(_)))
+            {
+                let done = self.applier.run(work).expect("it is applied");
+                inputs.extend(done.applied.map(EngineInput::Applied));
+            }
+            outputs.ended.wake_all();
+        }
+    }
+}
+
+fn ended(pending: Pending<(), ProposeError>) -> Result<(), ProposeError> {
+    assert!(pending.is_ready(), "it still waits");
+    pending.wait()
+}
+
+#[test]
+fn p54_a_command_that_the_next_leader_commits_is_answered_and_not_sent_again() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("a");
+    let [a] = follower.forwarded(["a"]);
+    follower.append(&[&a], 0);
+    follower.elect(follower.last);
+    follower.commit();
+    assert_eq!(ended(pending), Ok(()));
+    follower.forwarded([]);
+}
+
+#[test]
+fn commands_that_died_with_their_leader_go_again_in_their_order_and_before_newer_ones() {
+    let mut follower = Follower::new();
+    let lost = ["a", "b"].map(|command| follower.propose(command));
+    let [old, _] = follower.forwarded(["a", "b"]);
+    follower.elect(Position::default());
+    let newer = follower.propose("c");
+    // The old attempts may still be in the log of a later leader.
+    follower.forwarded([]);
+    follower.commit();
+    let [a, b, c] = follower.forwarded(["a", "b", "c"]);
+    assert!(a.number > old.number);
+    follower.append(&[&a, &b, &c], 4);
+    for pending in lost.into_iter().chain([newer]) {
+        assert_eq!(ended(pending), Ok(()));
+    }
+}
+
+/// Pitfall 55: another entry is committed at the index that the command had.
+#[test]
+fn p55_a_command_whose_entry_was_replaced_does_not_get_the_answer_of_the_other() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("a");
+    let [a] = follower.forwarded(["a"]);
+    follower.append(&[&a], 0);
+    follower.elect(Position::default());
+    follower.commit();
+    assert!(!pending.is_ready());
+    follower.forwarded(["a"]);
+}
+
+#[test]
+fn a_commit_of_the_same_term_says_nothing_about_a_command_on_its_way() {
+    let mut follower = Follower::new();
+    let _waits = ["a", "b"].map(|command| follower.propose(command));
+    let [a, _] = follower.forwarded(["a", "b"]);
+    follower.append(&[&a], 1);
+    follower.forwarded([]);
+}
+
+#[test]
+fn a_lost_message_is_found_by_the_next_proposal_or_by_an_empty_one() {
+    let mut follower = Follower::new();
+    let _waits = ["a", "b", "c"].map(|command| follower.propose(command));
+    let [a, b, c] = follower.forwarded(["a", "b", "c"]);
+    assert_eq!([b.proposal.after, c.proposal.after], [a.number, b.number]);
+    let gap = Body::ForwardRefused(c.number, Refusal::Gap(a.number));
+    follower.hear(gap.clone());
+    let [_, c] = follower.forwarded(["b", "c"]);
+    // A copy of that refusal says nothing about the new attempts.
+    follower.hear(gap);
+    follower.forwarded([]);
+
+    follower.pass(ELECTION);
+    let [noop] = follower.forwarded([""]);
+    assert_eq!(noop.proposal.after, c.number);
+    follower.hear(Body::ForwardRefused(noop.number, Refusal::Gap(a.number)));
+    follower.forwarded(["b", "c"]);
+}
+
+#[test]
+fn a_prefix_that_another_has_drawn_too_is_changed_and_its_entries_answer_nobody() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("ours");
+    let _waits = follower.propose("next");
+    let [ours, next] = follower.forwarded(["ours", "next"]);
+    let proposal = little_raft_core::Proposal::command(crc32c::crc32c(b"theirs"), "theirs".into());
+    follower.append(&[&Forward { proposal, ..ours }], 1);
+    assert!(!pending.is_ready());
+    // The first refusal is lost.
+    follower.hear(Body::ForwardRefused(next.number, Refusal::PrefixInUse));
+    follower.pass(RETRY);
+    let [again, _] = follower.forwarded(["ours", "next"]);
+    assert_ne!(prefix_of(again.number), prefix_of(ours.number));
+}
+
+#[test]
+fn at_its_time_limit_a_command_is_unknown_only_if_a_leader_may_have_it() {
+    let mut follower = Follower::new();
+    let sent = follower.propose("a");
+    follower.elect(Position::default());
+    let unsent = follower.propose("b");
+    follower.pass(EngineConfig::default().timeout);
+    assert_eq!(
+        ended(sent),
+        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+    );
+    assert_eq!(ended(unsent), Err(ProposeError::NoLeader));
+    follower.commit();
+    follower.forwarded(["a"]);
+    assert_eq!(follower.engine.open(), 0);
+}
+
+#[test]
+fn a_command_that_a_snapshot_may_cover_is_unknown_and_not_sent_again() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("a");
+    follower.forwarded(["a"]);
+    follower.elect(Position::default());
+    let base = Base {
+        position: Position::new(9, 2),
+        membership: follower.engine.raft().membership().clone(),
+        ..Base::default()
+    };
+    follower.step(EngineInput::Raft(Input::SnapshotStored(base)));
+    assert_eq!(
+        ended(pending),
+        Err(ProposeError::Unknown(UnknownCause::Snapshot))
+    );
+    follower.forwarded([]);
+}
+
+/// The group is idle then, so no further entry could tell.
+#[test]
+fn a_snapshot_of_a_later_term_shows_that_the_commands_after_it_are_lost() {
+    let mut follower = Follower::new();
+    let _waits = ["a", "b"].map(|command| follower.propose(command));
+    let [a, b] = follower.forwarded(["a", "b"]);
+    follower.append(&[&a, &b], 0);
+    follower.term += 1;
+    follower.append(&[], 0);
+    let base = Base {
+        position: Position::new(1, 2),
+        membership: follower.engine.raft().membership().clone(),
+        ..Base::default()
+    };
+    follower.step(EngineInput::Raft(little_raft_core::Input::SnapshotStored(
+        base,
+    )));
+    follower.forwarded(["b"]);
+}
+
+/// Its threads may take long to end, and no deadline is looked at meanwhile.
+#[test]
+fn a_replica_that_stops_answers_at_once_that_the_outcome_is_unknown() {
+    let mut follower = Follower::new();
+    let pending = follower.propose("a");
+    follower.engine.stop(false).wake_all();
+    assert_eq!(
+        ended(pending),
+        Err(ProposeError::Unknown(UnknownCause::Stopped))
+    );
+}
+
+#[test]
+fn a_refusal_for_good_ends_the_commands_behind_it_too() {
+    let mut follower = Follower::new();
+    let [first, second, third] = ["a", "b", "c"].map(|command| follower.propose(command));
+    let [_, b, _] = follower.forwarded(["a", "b", "c"]);
+    follower.hear(Body::ForwardRefused(b.number, Refusal::DiskFull));
+    assert!(!first.is_ready());
+    assert_eq!(
+        [second, third].map(ended),
+        [const { Err(ProposeError::DiskFull) }; 2]
+    );
+}
+
+#[test]
+fn commands_beyond_the_bound_are_refused_until_others_are_committed() {
+    let mut follower = Follower::new();
+    let _fit = [(); 15].map(|()| follower.propose("a"));
+    let refused = follower.propose("b");
+    assert_eq!(ended(refused), Err(ProposeError::Busy(Bound::Bytes(4_000))));
+    let [first, ..] = follower.forwarded(["a"; 15]);
+    follower.append(&[&first], 1);
+    let _fits = follower.propose("c");
+    follower.forwarded(["c"]);
+}
+
+#[test]
+fn a_stopwatch_has_the_times_of_its_own_entry() {
+    let (mut follower, ms) = (Follower::new(), Duration::from_millis);
+    let (first, second) = (follower.propose_timed("a"), follower.propose_timed("b"));
+    let [a, b] = follower.forwarded(["a", "b"]);
+    follower.pass(ms(1));
+    follower.append(&[&a], 0);
+    follower.pass(ms(2));
+    follower.late_flushes = Some(Vec::new());
+    follower.append(&[&b], 0);
+    follower.pass(ms(4));
+    follower.commit();
+    assert_eq!(first(), [0, 1, 1, 7].map(Some));
+    assert_eq!(second(), [Some(0), Some(3), None, None]);
+    follower.pass(ms(8));
+    for flush in follower.late_flushes.take().expect("it hangs") {
+        follower.step(flush);
+    }
+    assert_eq!(second(), [0, 3, 15, 15].map(Some));
+}
+
+#[test]
+fn a_stopwatch_forgets_an_entry_that_was_replaced() {
+    let mut follower = Follower::new();
+    let (before, _first) = (follower.last, follower.propose("a"));
+    let times = follower.propose_timed("b");
+    let [a, b] = follower.forwarded(["a", "b"]);
+    follower.append(&[&a, &b], 0);
+    follower.pass(Duration::from_millis(5));
+    follower.elect(before);
+    follower.commit();
+    follower.forwarded(["a", "b"]);
+    assert_eq!(times(), [Some(5), None, None, None]);
+}

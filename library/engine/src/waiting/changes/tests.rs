@@ -1,0 +1,153 @@
+use little_raft_core::{Base, Config, Identity, Input, Member, Restored, State};
+
+use super::*;
+use crate::pending::{Pending, Wait};
+use crate::waiting::deadlines::Deadlines;
+
+const SECOND: u64 = 1_000_000_000;
+
+/// A replica alone in its group, and who waits there.
+struct Alone {
+    raft: RecordedRaft,
+    now: Now,
+    changes: Changes,
+    numbers: Numbers,
+    deadlines: Deadlines,
+}
+
+impl Alone {
+    /// It leads, and its first entry is not flushed.
+    fn new() -> Self {
+        let initial_members = vec![Member::voter(1, "one")];
+        let identity = Identity {
+            cluster: 9,
+            replica: ReplicaId(1),
+            directory_id: 5,
+            boot: 1,
+            initial_members: initial_members.clone(),
+        };
+        let base = Base {
+            membership: Membership::initial(initial_members),
+            ..Base::default()
+        };
+        let restored = Restored {
+            base,
+            ..Restored::default()
+        };
+        let config = Config::new(&identity);
+        let raft = Raft::new(config, restored, Now::default()).expect("the timing works");
+        let mut alone = Self {
+            raft: RecordedRaft::new(raft),
+            now: Now::default(),
+            changes: Changes::default(),
+            numbers: Numbers::pair(7).0,
+            deadlines: Deadlines::default(),
+        };
+        alone.raft.step(alone.now, Input::Wake);
+        alone.flush();
+        assert_eq!(alone.raft.state(), State::Leader);
+        alone
+    }
+
+    /// Flushes what is written next.
+    fn flush(&mut self) {
+        if let Some(write) = self.raft.outputs(self.now).write {
+            let write = write.number;
+            self.raft.step(self.now, Input::Flushed(write));
+        }
+    }
+
+    fn change(&mut self, change: Change) -> Pending<Membership, MembersError> {
+        let (answer, pending) = Answer::new();
+        self.deadlines
+            .add(self.now.monotonic + 8 * SECOND, answer.expirable());
+        let request = ChangeRequest {
+            changes: vec![change],
+            expecting: None,
+            within: Duration::from_secs(8),
+            awaits_voters: true,
+            answer,
+        };
+        self.changes.add(self.now, request);
+        pending
+    }
+
+    /// Does what a replica does about changes whenever something happens.
+    fn work(&mut self) {
+        let answers = self.ask();
+        self.hear(answers);
+    }
+
+    fn ask(&mut self) -> Vec<(u64, Refusal)> {
+        self.changes
+            .send(self.now, &mut self.raft, &mut self.numbers);
+        self.raft.outputs(self.now).refused
+    }
+
+    fn hear(&mut self, answers: Vec<(u64, Refusal)>) {
+        let (now, mut ended) = (self.now, EndedWaits::default());
+        for (number, refusal) in answers {
+            self.changes
+                .refused(now, number, refusal, &self.raft, &mut ended);
+        }
+        self.changes.look(now, &self.raft, &mut ended);
+        self.deadlines.expire(now.monotonic, &mut ended);
+        ended.wake_all();
+    }
+}
+
+/// Also where each answer takes a third of a second.
+#[test]
+fn a_change_waits_for_the_one_before_and_says_so_when_its_time_is_over() {
+    let mut alone = Alone::new();
+    let pending = alone.change(Change::SetPriority(ReplicaId(1), 7));
+    while alone.now.monotonic < 8 * SECOND {
+        assert!(!pending.is_ready(), "it is tried until the end");
+        let answers = alone.ask();
+        alone.now.monotonic += SECOND / 3;
+        alone.hear(Vec::new());
+        alone.hear(answers);
+    }
+    let error = pending
+        .wait()
+        .expect_err("the first entry is not committed");
+    assert_eq!(error, MembersError::UnderWay);
+    let text =
+        "another change of members is still under way; nothing was changed, try again after it";
+    assert_eq!(error.to_string(), text);
+    assert_eq!(alone.raft.membership().version, 1);
+}
+
+/// Otherwise the replica would be woken without a pause until there is a leader.
+#[test]
+fn without_a_leader_nobody_is_woken_to_try_again() {
+    let mut alone = Alone::new();
+    let _waits = alone.change(Change::SetPriority(ReplicaId(1), 7));
+    alone.work();
+    assert!(alone.changes.send_at(&alone.raft) < SECOND);
+    let config = alone.raft.config().clone();
+    let leaderless = Raft::new(config, Restored::default(), alone.now).expect("the timing works");
+    assert_eq!(alone.changes.send_at(&leaderless), u64::MAX);
+}
+
+#[test]
+fn when_its_replica_stops_a_change_was_not_made_or_nobody_knows() {
+    let mut alone = Alone::new();
+    let waits = alone.change(Change::SetPriority(ReplicaId(1), 7));
+    alone.work();
+    stop(&mut alone);
+    assert_eq!(waits.wait(), Err(MembersError::Stopped));
+
+    let mut alone = Alone::new();
+    alone.flush();
+    let is_in_the_log = alone.change(Change::SetPriority(ReplicaId(1), 7));
+    alone.work();
+    stop(&mut alone);
+    assert_eq!(is_in_the_log.wait(), Err(MembersError::Unknown));
+}
+
+fn stop(alone: &mut Alone) {
+    let mut ended = EndedWaits::default();
+    alone.changes.stop(&alone.raft, false, &mut ended);
+    ended.wake_all();
+}

@@ -1,0 +1,12 @@
+//! The callers that wait: for proposals, reads, questions and changes of members. And their deadlines.
+
+pub(crate) mod changes;
+pub(crate) mod deadlines;
+pub(crate) mod ended;
+pub(crate) mod numbers;
+pub(crate) mod outcome;
+pub(crate) mod proposals;
+pub(crate) mod questions;
+pub(crate) mod reads;
+pub(crate) mod submission;
+mod timed;

@@ -1,0 +1,7 @@
+//! The settings of a [`Builder`](crate::Builder).
+
+pub use little_raft_core::Timing;
+#[cfg(feature = "tls")]
+pub use little_raft_net::{Certificates, Tls};
+
+pub use crate::options::{BootstrapOptions, Options};

@@ -1,0 +1,132 @@
+//! The settings that most applications leave at their defaults.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use little_raft_core::{Config, Leases, ReplicaId};
+use little_raft_engine::{ApplierConfig, EngineConfig};
+
+/// Limits and tuning. See [`Builder::options`](crate::Builder::options).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// The timeout of proposals and reads. Defaults to 5 s.
+    pub timeout: Duration,
+
+    /// A snapshot is taken when the log has grown by the size of the last snapshot, clamped to this
+    /// range of bytes. Defaults to 16 MiB to 1 GiB. Durable state machines ignore it.
+    pub snapshot_bytes: RangeInclusive<usize>,
+    /// A snapshot is also taken after this many entries. Defaults to no limit. Durable state
+    /// machines ignore it.
+    pub snapshot_entries: u64,
+    /// The total rate at which snapshots are sent, in bytes per second. Defaults to no limit.
+    pub snapshot_rate: Option<u64>,
+
+    /// How many applied entries the log retains for lagging replicas and subscribers, subject to
+    /// [`retained_bytes`](Self::retained_bytes).
+    ///
+    /// If neither is set, a state machine in memory retains the log since its previous snapshot,
+    /// and a durable one retains 10,000 entries or 64 MiB, whichever is less.
+    pub retained_entries: Option<u64>,
+    /// How many bytes of applied entries the log retains, subject to
+    /// [`retained_entries`](Self::retained_entries).
+    pub retained_bytes: Option<u64>,
+
+    /// The total size of uncommitted commands, in bytes, above which proposals are rejected as
+    /// [`Busy`](crate::error::ProposeError::Busy). Defaults to 64 MiB. Use the same value on all
+    /// replicas.
+    pub uncommitted_bytes: usize,
+    /// The size of the cache of recent entries, in bytes. Defaults to 32 MiB.
+    pub cache_bytes: usize,
+
+    /// How often replicas compare their [digests](crate::StateMachine::digest) while the state
+    /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
+    pub digest_interval: Duration,
+
+    /// Enables lease reads, which the leader serves without a round of heartbeats (thesis §6.4.1).
+    /// This is the maximum duration of a lease. Off by default. Use the same value on all replicas.
+    ///
+    /// Leases are only safe if clocks keep to [`clock_drift`](Self::clock_drift), which does not
+    /// hold on virtual machines that may be paused.
+    pub lease_duration: Option<Duration>,
+    /// The most that two clocks can drift apart during one lease. Defaults to 10 ms.
+    pub clock_drift: Duration,
+
+    /// The disk space of the flight recorder, in bytes. Defaults to 64 MiB, and 0 disables it. With
+    /// a custom storage, it also needs a [`data_dir`](crate::Builder::data_dir).
+    #[cfg(feature = "recorder")]
+    pub recorder_bytes: u64,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        let (engine, applier) = (EngineConfig::default(), ApplierConfig::default());
+        Self {
+            timeout: engine.timeout,
+            snapshot_bytes: applier.snapshot_bytes.0..=applier.snapshot_bytes.1,
+            snapshot_entries: applier.snapshot_entries,
+            snapshot_rate: engine.snapshot_rate,
+            retained_entries: None,
+            retained_bytes: None,
+            uncommitted_bytes: engine.proposals_bytes_max,
+            cache_bytes: 32 << 20,
+            digest_interval: engine.digest_interval,
+            lease_duration: None,
+            clock_drift: Duration::from_millis(10),
+            #[cfg(feature = "recorder")]
+            recorder_bytes: 64 << 20,
+        }
+    }
+}
+
+impl Options {
+    pub(crate) fn configure(
+        &self,
+        is_durable: bool,
+        raft: &mut Config,
+        engine: &mut EngineConfig,
+        applier: &mut ApplierConfig,
+    ) {
+        let drift = self.clock_drift;
+        raft.leases = self.lease_duration.map(|longest| Leases { longest, drift });
+        raft.uncommitted_bytes_max = self.uncommitted_bytes;
+        raft.cache_bytes_max = self.cache_bytes;
+        engine.timeout = self.timeout;
+        engine.snapshot_rate = self.snapshot_rate;
+        engine.proposals_bytes_max = self.uncommitted_bytes;
+        engine.digest_interval = self.digest_interval;
+        if self.retained_entries.or(self.retained_bytes).is_some() {
+            engine.keeps_tail_before_snapshots = true;
+            engine.tail_entries = self.retained_entries.unwrap_or(u64::MAX);
+            engine.tail_bytes = self.retained_bytes.unwrap_or(u64::MAX);
+        }
+        applier.snapshot_bytes = self.snapshot_bytes.clone().into_inner();
+        applier.snapshot_entries = self.snapshot_entries;
+        if is_durable {
+            // The applier checks the durable position at least this often.
+            applier.snapshot_entries = engine.tail_entries;
+            let bytes = engine.tail_bytes.try_into().unwrap_or(usize::MAX);
+            applier.snapshot_bytes = (bytes, bytes);
+        }
+    }
+}
+
+/// How a replica becomes a member at its first start. See
+/// [`Builder::bootstrap`](crate::Builder::bootstrap).
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct BootstrapOptions {
+    /// Distinguishes clusters that have the same initial members. Use the same value on all
+    /// replicas.
+    pub token: String,
+    /// The initial members that are [witnesses](crate::cluster::Witness). Use the same value on all
+    /// replicas.
+    pub witnesses: Vec<ReplicaId>,
+    /// Whether a new cluster waits for all initial members, instead of starting with a majority
+    /// after ten seconds. Set it if a host can lose both its data directory and the member file
+    /// next to it, so that two such hosts cannot bootstrap a second cluster.
+    pub wait_for_all: bool,
+    /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). A replica
+    /// refuses to join any other cluster.
+    pub cluster_id: Option<u64>,
+}

@@ -1,0 +1,120 @@
+//! A network partition that a test can begin and end.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+#[cfg(feature = "net")]
+use bytes::Bytes;
+use little_raft_core::{Member, Message, ReplicaId};
+
+use crate::transport::{Cluster, Deliver, Inbox};
+use little_raft_engine::error::Refused;
+use little_raft_engine::event::Event;
+
+/// A network partition between a replica and its group: see [`Builder::partition`](crate::Builder::partition).
+///
+/// At first the replica is connected. While it is cut off, every message to and from it is lost. Clients still reach the replica.
+#[derive(Clone, Debug, Default)]
+pub struct Partition {
+    is_cut_off: Arc<AtomicBool>,
+}
+
+impl Partition {
+    /// Cuts the replica off from its group.
+    pub fn cut_off(&self) {
+        self.is_cut_off.store(true, Ordering::Relaxed);
+    }
+
+    /// Connects the replica again.
+    pub fn heal(&self) {
+        self.is_cut_off.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether the replica is cut off.
+    pub fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
+    }
+
+    /// Returns the same cluster behind this partition.
+    pub(crate) fn wrap(self, cluster: Box<dyn Cluster>) -> Box<dyn Cluster> {
+        Box::new(PartitionedCluster {
+            partition: self,
+            cluster,
+        })
+    }
+}
+
+/// A cluster whose outgoing messages pass a partition.
+struct PartitionedCluster {
+    partition: Partition,
+    cluster: Box<dyn Cluster>,
+}
+
+impl Cluster for PartitionedCluster {
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        let partition = self.partition.clone();
+        self.cluster
+            .start(Inbox::new(Arc::new(PartitionedInbox { partition, inbox })))
+    }
+
+    fn send(&mut self, to: ReplicaId, message: Box<Message>) {
+        if !self.partition.is_cut_off() {
+            self.cluster.send(to, message);
+        }
+    }
+
+    fn members_changed(&mut self, members: &[Member]) {
+        self.cluster.members_changed(members);
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        self.cluster.max_message_bytes()
+    }
+}
+
+/// An inbox whose incoming messages pass a partition.
+struct PartitionedInbox {
+    partition: Partition,
+    inbox: Inbox,
+}
+
+impl Deliver for PartitionedInbox {
+    fn message(&self, message: Box<Message>) {
+        if !self.partition.is_cut_off() {
+            self.inbox.deliver(message);
+        }
+    }
+
+    fn unreachable(&self, peer: ReplicaId) {
+        self.inbox.unreachable(peer);
+    }
+
+    fn refused(&self, refused: Refused) {
+        self.inbox.refused(refused.by, refused.reason);
+    }
+
+    #[cfg(feature = "net")]
+    fn found(&self, id: ReplicaId, address: &str) {
+        if !self.partition.is_cut_off() {
+            self.inbox.found(id, address);
+        }
+    }
+
+    #[cfg(feature = "net")]
+    fn join(&self, newcomer: &Member) -> Result<(), String> {
+        match self.partition.is_cut_off() {
+            true => Err("this replica is cut off from its group".into()),
+            false => self.inbox.join(newcomer),
+        }
+    }
+
+    #[cfg(feature = "net")]
+    fn call(&self, request: Bytes) -> Option<Bytes> {
+        self.inbox.call(request)
+    }
+
+    fn tell(&self, event: &Event) {
+        self.inbox.tell(event);
+    }
+}

@@ -1,0 +1,12 @@
+//! State machines with their own encoding, snapshot format or storage.
+//!
+//! Most applications only need [`StateMachine`](crate::StateMachine). Implement [`RawStateMachine`]
+//! to control the bytes in the log and in snapshots, and also [`DurableStateMachine`] if the state
+//! lives on disk.
+
+pub use bytes::Bytes;
+pub use little_raft_core::{Position, Question};
+pub use little_raft_engine::encoding::Encoding;
+pub use little_raft_engine::raw::{
+    Durable, DurableStateMachine, InMemory, LibraryState, RawStateMachine, Snapshot, Stager,
+};

@@ -1,0 +1,5 @@
+//! The options and results of requests to a [`Replica`](crate::Replica).
+
+pub use little_raft_engine::proposal::{Committed, ProposeOptions};
+pub use little_raft_engine::read::Stale;
+pub use little_raft_engine::session::{Once, Session};

@@ -1,0 +1,238 @@
+//! A replica's answers to programs outside of its group.
+
+use little_raft_engine::raw::Kind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use little_raft_core::{Change, Codec, Membership, ReplicaId};
+
+use crate::client::request::{About, Failure, Request};
+use crate::members::MemberChange;
+use crate::replica::Replica;
+use crate::runtime::Runtime;
+use little_raft_engine::error::{MembersError, ProposeError, ReadError};
+use little_raft_engine::proposal::ProposeOptions;
+use little_raft_engine::raw::RawStateMachine;
+
+type Reply = Result<Bytes, Failure>;
+
+/// Answers a request. Blocks until then. Returns `None` if the replica is gone.
+///
+/// It holds the replica only for moments, so that the replica ends when its users drop it.
+pub(crate) fn answer<M: RawStateMachine>(
+    replica: &dyn Fn() -> Option<Replica<M>>,
+    request: Bytes,
+) -> Option<Bytes> {
+    let reply = match Codec::from_bytes(request) {
+        Ok((time, request)) if !M::Kind::IS_WITNESS => serve(replica, request, time)?,
+        Ok((_, Request::Addresses)) => Ok(addresses(&replica()?)),
+        Ok((_, Request::About)) => Ok(about(&replica()?)),
+        Ok(_) => Err(Failure::NotNow("it is a witness; ask another one".into())),
+        Err(error) => Err(Failure::Refused(format!("it can't read this: {error}"))),
+    };
+    Some(reply.to_bytes())
+}
+
+fn serve<M: RawStateMachine>(
+    replica: &dyn Fn() -> Option<Replica<M>>,
+    request: Request,
+    time: Duration,
+) -> Option<Reply> {
+    Some(match request {
+        Request::Addresses => Ok(addresses(&replica()?)),
+        Request::Register => {
+            let registered = replica()?.register_session();
+            let registered = registered.wait().map_err(Failure::from);
+            registered.map(|session| session.id().to_bytes())
+        }
+        Request::Propose { once, command } => {
+            let Ok(command) = (M::COMMAND_ENCODING.decode)(&command) else {
+                let text = "the replicas don't know this command; upgrade them first";
+                return Some(Err(Failure::Refused(text.into())));
+            };
+            let options = ProposeOptions::new().once(once).within(time);
+            let replica = replica()?;
+            let (proposed, bytes_max) = (
+                replica.propose_with(command, options),
+                replica.command_bytes_max(),
+            );
+            drop(replica);
+            proposed.wait().map_err(Failure::from).and_then(|done| {
+                let codec = M::RESPONSE_ENCODING.expect("without one, no command has a name");
+                let response = (codec.encode)(&done.response).map_err(|error| {
+                    Failure::NoReply(format!("cannot encode the response: {error}"))
+                })?;
+                match response.len() > bytes_max {
+                    true => Err(Failure::NoReply(
+                        "its response is too large to be sent".into(),
+                    )),
+                    false => Ok((done.index, response).to_bytes()),
+                }
+            })
+        }
+        Request::Ask(question) => {
+            let asked = replica()?.ask_leader(question);
+            let answer = asked.wait_timeout(time).unwrap_or(Err(ReadError::NoLeader));
+            answer.map_err(Failure::from)
+        }
+        Request::Members => members(replica, time)?.map(|members| members.to_bytes()),
+        Request::Change { changes, version } => {
+            let mut change = MemberChange::new().expecting(version).within(time);
+            change.changes = changes;
+            let changed = replica()?.change_members(change.once_committed());
+            let changed = changed.wait().map_err(Failure::from);
+            changed.map(|_| Bytes::new())
+        }
+        Request::Renew { cluster, .. } | Request::Piece { cluster, .. }
+            if cluster != replica()?.status().cluster_id =>
+        {
+            Err(Failure::NotNow("it belongs to another cluster".into()))
+        }
+        Request::Renew {
+            id,
+            directory_ids,
+            last,
+            ..
+        } => {
+            let version = match members(replica, time)?
+                .and_then(|it| check_directory(&it, id, &directory_ids))
+            {
+                Ok(version) => version,
+                Err(failure) => return Some(Err(failure)),
+            };
+            let mut change = MemberChange::new().expecting(version).within(time);
+            change.changes = vec![Change::Renew(id, last)];
+            let changed = replica()?.change_members(change.once_committed());
+            // Another leader, or this one later, may agree. A second renewal does no harm.
+            let changed = changed.wait().map(|_| Bytes::new());
+            changed.map_err(|error| Failure::NotNow(error.to_string()))
+        }
+        Request::About => Ok(about(&replica()?)),
+        Request::Piece { id, index_min, .. } => {
+            let runtime = replica()?.runtime().clone();
+            piece(&runtime, id, index_min, time).map_err(|text| Failure::Refused(text.into()))
+        }
+    })
+}
+
+/// Returns the version of these members, if they have one of these directories for `id`. Any other directory may be an old copy, or the
+/// last one of a former group.
+fn check_directory(
+    members: &Membership,
+    id: ReplicaId,
+    directory_ids: &[u64],
+) -> Result<u64, Failure> {
+    let bound_to = members.member(id).and_then(|member| member.directory_id);
+    match bound_to.is_some_and(|it| directory_ids.contains(&it)) {
+        true => Ok(members.version),
+        false => Err(Failure::Refused(format!(
+            "it has no replica {id} with this data directory"
+        ))),
+    }
+}
+
+/// Only members get a snapshot, so that the downloads have a bound (rule 12).
+fn piece<M: RawStateMachine>(
+    runtime: &Arc<Runtime<M>>,
+    id: ReplicaId,
+    index_min: Option<u64>,
+    time: Duration,
+) -> Result<Bytes, &'static str> {
+    if let Some(index_min) = index_min {
+        let status = runtime.status.get();
+        if !status.members.iter().any(|member| member.id == id) {
+            return Err("it knows no such member");
+        }
+        if status.applied < index_min {
+            return Err("its state is too old");
+        }
+        // A saved snapshot may be older than the entry that binds the member's directory.
+        let begun = runtime.begin_download(id, status.applied, time);
+        begun.ok_or("it has no snapshot")?;
+    }
+    let piece = runtime.next_piece(id, time);
+    Ok(piece.ok_or("it can't read its snapshot")?.to_bytes())
+}
+
+fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
+    let status = replica.status();
+    let about = About {
+        cluster: status.cluster_id,
+        version: replica.runtime().version.clone(),
+        has_leader: status.leader.is_some(),
+        applied: status.applied,
+    };
+    about.to_bytes()
+}
+
+fn addresses<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
+    let members = replica.status().members;
+    let addresses: Vec<String> = members.iter().map(|it| it.address.clone()).collect();
+    addresses.to_bytes()
+}
+
+/// Returns the members after the last committed change. A replica knows a change earlier, and that may still be lost.
+fn members<M: RawStateMachine>(
+    replica: &dyn Fn() -> Option<Replica<M>>,
+    time: Duration,
+) -> Option<Result<Membership, Failure>> {
+    let barrier = replica()?.read(|_| ()).wait_timeout(time);
+    if let Err(error) = barrier.unwrap_or(Err(ReadError::NoLeader)) {
+        return Some(Err(error.into()));
+    }
+    let known = replica()?.status();
+    let committed = replica()?.status_when(move |now| {
+        now.committed >= known.last.min(now.last) || now.term != known.term
+    });
+    let now = committed.wait_timeout(time).ok().and_then(Result::ok);
+    let is_known = |now: &crate::shared_status::Status| {
+        (now.term, now.members_version) == (known.term, known.members_version)
+    };
+    Some(match now.filter(is_known) {
+        Some(now) => Ok(Membership {
+            version: now.members_version,
+            members: now.members.to_vec(),
+            timing: now.group_timing,
+        }),
+        None => Err(Failure::NotNow("the members are just changing".into())),
+    })
+}
+
+impl From<ProposeError> for Failure {
+    fn from(error: ProposeError) -> Self {
+        let text = error.to_string();
+        match error {
+            ProposeError::SessionExpired { .. } => Self::SessionExpired,
+            ProposeError::Unknown(_) => Self::Unknown(text),
+            // Another attempt would end in the same way.
+            ProposeError::TooLarge { .. }
+            | ProposeError::Settled { .. }
+            | ProposeError::InvalidCommand(_)
+            | ProposeError::Skipped
+            | ProposeError::NoSessions => Self::Refused(text),
+            _ => Self::NotNow(text),
+        }
+    }
+}
+
+impl From<ReadError> for Failure {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::TooLong { .. } => Self::Refused(error.to_string()),
+            _ => Self::NotNow(error.to_string()),
+        }
+    }
+}
+
+impl From<MembersError> for Failure {
+    fn from(error: MembersError) -> Self {
+        use MembersError::{BadAddress, Empty, NotCaughtUp, Refused, Undone, Unknown, ZeroId};
+        let text = error.to_string();
+        match error {
+            Empty | ZeroId | BadAddress { .. } | Refused(_) => Self::Refused(text),
+            NotCaughtUp { .. } | Undone { .. } | Unknown => Self::Unknown(text),
+            _ => Self::NotNow(text),
+        }
+    }
+}

@@ -1,0 +1,454 @@
+//! The status of a replica, and a way to watch it.
+
+mod pace;
+
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use little_raft_core::State;
+use little_raft_core::{Member, Raft, ReplicaId, Role, Timing};
+use thiserror::Error;
+
+use self::pace::Pace;
+use crate::clock;
+use little_raft_engine::context::from_unix_nanos;
+use little_raft_engine::error::{Refused, StopReason, TransferError};
+use little_raft_engine::event::Repair;
+use little_raft_engine::pending::{Answer, Pending};
+
+/// The status of a replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The replica.
+    pub id: ReplicaId,
+    /// The id of its cluster.
+    pub cluster_id: u64,
+    /// A counter that increases whenever leadership, membership, timing or an error changes, but not
+    /// when only the indices advance.
+    pub revision: u64,
+    /// The cluster's time, which is about the [`Context::time`](crate::Context::time) of a command
+    /// that is proposed now.
+    pub time: SystemTime,
+    /// Whether it leads, follows or campaigns.
+    pub state: State,
+    /// Its term.
+    pub term: u64,
+    /// The leader, as far as it knows.
+    pub leader: Option<ReplicaId>,
+    /// The index of the last entry of its log.
+    pub last: u64,
+    /// The last index that is durable here.
+    pub durable: u64,
+    /// The last index known to be committed.
+    pub committed: u64,
+    /// The last index its state machine has applied; a witness has none, and this says nothing of it.
+    pub applied: u64,
+    /// The last index at which its state machine had the same [digest](crate::RawStateMachine::digest) as a majority's; zero
+    /// if that was not found out since it started.
+    pub last_matching_digest: u64,
+    /// The group's members.
+    pub members: Arc<[Member]>,
+    /// The version of the membership: it rises with every change.
+    pub members_version: u64,
+    /// Its timeouts.
+    pub timing: Timing,
+    /// The timeouts that the group has agreed on, once [set for all](crate::MemberChange::set_timing).
+    pub group_timing: Option<Timing>,
+    /// The progress of each follower that answers, if this replica leads. A member that is missing here can't be reached.
+    pub followers: Vec<Follower>,
+    /// For how long it has heard no leader, or a leader no majority; [`Duration::MAX`] if that never happened since it started.
+    pub out_of_contact: Duration,
+    /// The longest time that a flush of the log has taken here, in the last minute or two.
+    pub flush: Duration,
+    /// The timeouts that would fit the measured round trips and flushes. The replica logs a warning if the
+    /// [set ones](Self::timing) are too short for a follower.
+    pub fitting_timing: Timing,
+    /// The last replica that refused this one, and its reason, as long as this one has no leader.
+    pub refused: Option<Refused>,
+    /// Its last [repair](crate::heal), which may still be under way.
+    pub repair: Option<Repair>,
+    /// The I/O error that has paused applying, until a retry succeeds.
+    pub apply_error: Option<ApplyError>,
+    /// Why it no longer runs; nothing while it does.
+    pub stopped: Option<StopReason>,
+}
+
+/// An I/O error of the state machine that has [paused applying](crate::RawStateMachine::try_apply).
+///
+/// The replica keeps replicating and voting, but its reads wait and may time out. It counts as
+/// having a full disk: a leader transfers leadership or, if no other replica is eligible, rejects
+/// proposals with [`DiskFull`](crate::error::ProposeError::DiskFull).
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("applying is paused at index {index} until a retry succeeds: {message}")]
+#[non_exhaustive]
+pub struct ApplyError {
+    /// The index that is being applied, committed or restored.
+    pub index: u64,
+    /// The kind of the error.
+    pub kind: io::ErrorKind,
+    /// The message of the error.
+    pub message: Arc<str>,
+}
+
+/// A follower, as its leader sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Follower {
+    /// The follower.
+    pub id: ReplicaId,
+    /// The last index that is durable there.
+    pub durable: u64,
+    /// Whether it lags so far that it gets a snapshot first.
+    pub needs_snapshot: bool,
+    /// The time from a message to its answer: the shortest of the last second.
+    pub round_trip: Option<Duration>,
+}
+
+impl Status {
+    /// Whether it leads, and another member could lead in its place.
+    pub(crate) fn has_successor(&self) -> bool {
+        let could_lead = self.members.iter().filter(|member| could_lead(member));
+        self.state == State::Leader && could_lead.count() > 1
+    }
+
+    /// Whether it is a [witness](crate::Witness), as far as it knows.
+    pub fn is_witness(&self) -> bool {
+        let own = self.members.iter().find(|member| member.id == self.id);
+        own.is_some_and(|member| member.witness)
+    }
+
+    /// Whether it can hand over to `to`, or to anybody.
+    pub(crate) fn check_transfer(&self, to: Option<ReplicaId>) -> Result<(), TransferError> {
+        if self.state != State::Leader {
+            let leader = self.leader;
+            return Err(TransferError::NotLeader { leader });
+        }
+        let Some(id) = to else {
+            let has_successor = self.has_successor();
+            return has_successor.then_some(()).ok_or(TransferError::NobodyElse);
+        };
+        match self.members.iter().find(|member| member.id == id) {
+            Some(member) if member.witness => Err(TransferError::Witness { id }),
+            Some(member) if could_lead(member) => Ok(()),
+            _ => Err(TransferError::NotAVoter { id }),
+        }
+    }
+}
+
+fn could_lead(member: &Member) -> bool {
+    member.role == Some(Role::Voter) && !member.witness
+}
+
+/// The place where a replica's threads publish its status, and its users read it.
+pub(crate) struct SharedStatus {
+    inner: Mutex<Inner>,
+    applier: ApplierProgress,
+    /// When the algorithm started, on the monotonic clock: until it hears its group, it counts the silence from there.
+    began: u64,
+}
+
+/// The applier publishes these by itself, before it answers anybody who waits for them.
+pub(crate) struct ApplierProgress {
+    /// The last applied index.
+    pub(crate) applied: Arc<AtomicU64>,
+    /// The last index at which a majority had the same digest.
+    pub(crate) last_matching_digest: Arc<AtomicU64>,
+}
+
+/// A caller that waits for a status. It returns whether the wait is over.
+type Condition = Box<dyn FnMut(&Status) -> bool + Send>;
+
+struct Inner {
+    status: Status,
+    /// When the group was last heard, on the monotonic clock.
+    contact: u64,
+    /// How far the group's time is ahead of the monotonic clock, in nanoseconds.
+    time_ahead: u64,
+    /// The index after which the log begins.
+    log_base: u64,
+    /// Counts the updates for which conditions were evaluated.
+    updates: u64,
+    conditions: Vec<Condition>,
+    pace: Pace,
+}
+
+impl SharedStatus {
+    pub(crate) fn new(raft: &Raft, applier: ApplierProgress, time_ahead: u64) -> Self {
+        let membership = raft.membership();
+        let status = Status {
+            id: raft.config().id,
+            cluster_id: raft.config().cluster,
+            revision: 1,
+            time: SystemTime::UNIX_EPOCH,
+            state: raft.state(),
+            term: raft.term(),
+            leader: raft.leader(),
+            last: raft.last().index,
+            durable: raft.durable(),
+            committed: raft.committed(),
+            applied: 0,
+            last_matching_digest: 0,
+            members: membership.members.clone().into(),
+            members_version: membership.version,
+            timing: raft.config().timing,
+            group_timing: membership.timing,
+            followers: Vec::new(),
+            out_of_contact: Duration::MAX,
+            flush: Duration::ZERO,
+            fitting_timing: Timing::default(),
+            refused: None,
+            repair: None,
+            apply_error: None,
+            stopped: None,
+        };
+        Self {
+            applier,
+            began: raft.last_contact(),
+            inner: Mutex::new(Inner {
+                status,
+                contact: raft.last_contact(),
+                time_ahead,
+                log_base: raft.base().index,
+                updates: 0,
+                conditions: Vec::new(),
+                pace: Pace::default(),
+            }),
+        }
+    }
+
+    pub(crate) fn get(&self) -> Status {
+        self.status_in(&self.lock())
+    }
+
+    /// Returns the index after which the log begins.
+    pub(crate) fn log_base(&self) -> u64 {
+        self.lock().log_base
+    }
+
+    pub(crate) fn set_repair(&self, repair: Option<Repair>) {
+        self.lock().status.repair = repair;
+        self.look_at_conditions();
+    }
+
+    pub(crate) fn set_apply_error(&self, error: Option<ApplyError>) {
+        let mut inner = self.lock();
+        if inner.status.apply_error != error && inner.status.stopped.is_none() {
+            inner.status.apply_error = error;
+            inner.status.revision += 1;
+            drop(inner);
+            self.look_at_conditions();
+        }
+    }
+
+    /// Returns the first value that `find` makes of a status, or the reason why the replica stopped.
+    pub(crate) fn when<T: Send + 'static>(
+        &self,
+        mut find: impl FnMut(&Status) -> Option<T> + Send + 'static,
+    ) -> Pending<T, StopReason> {
+        let (answer, pending) = Answer::new();
+        let mut answer = Some(answer);
+        let condition = move |status: &Status| {
+            let stopped = || status.stopped.clone().map(Err);
+            let Some(outcome) = find(status).map(Ok).or_else(stopped) else {
+                return !answer.as_ref().is_some_and(Answer::is_awaited);
+            };
+            if let Some(answer) = answer.take() {
+                answer.send(outcome);
+            }
+            true
+        };
+        self.check(vec![Box::new(condition)]);
+        pending
+    }
+
+    fn look_at_conditions(&self) {
+        let mut inner = self.lock();
+        inner.updates += 1;
+        let conditions = std::mem::take(&mut inner.conditions);
+        drop(inner);
+        self.check(conditions);
+    }
+
+    /// Evaluates the conditions, and stores those that are still open.
+    ///
+    /// They are user code, so they run without the lock. If the status is updated in the meantime,
+    /// they are evaluated again, because that update may be the last.
+    fn check(&self, mut conditions: Vec<Condition>) {
+        let mut seen = None;
+        while !conditions.is_empty() {
+            let mut inner = self.lock();
+            if seen == Some(inner.updates) {
+                return inner.conditions.append(&mut conditions);
+            }
+            seen = Some(inner.updates);
+            let status = self.status_in(&inner);
+            drop(inner);
+            conditions.retain_mut(|is_over| !is_over(&status));
+        }
+    }
+
+    /// Publishes where the algorithm is, and who refuses this replica. Watchers are told of a new leader, term, part, timing,
+    /// membership or refusal.
+    pub(crate) fn update(&self, raft: &Raft, refused: Option<&Refused>, time_ahead: u64) {
+        self.publish(raft, refused, time_ahead);
+        self.look_at_conditions();
+    }
+
+    fn publish(&self, raft: &Raft, refused: Option<&Refused>, time_ahead: u64) {
+        let mut inner = self.lock();
+        inner.contact = raft.last_contact();
+        inner.time_ahead = time_ahead;
+        inner.log_base = raft.base().index;
+        if raft.state() != State::Leader {
+            inner.pace.round_trips.clear();
+        }
+        let known = &mut *inner;
+        let (status, membership) = (&mut known.status, raft.membership());
+        if status.stopped.is_some() {
+            return;
+        }
+        status.last = raft.last().index;
+        status.durable = raft.durable();
+        status.committed = raft.committed();
+        status.followers.clear();
+        let round_trips = &known.pace.round_trips;
+        status.followers.extend(raft.followers().map(|it| Follower {
+            id: it.id,
+            durable: it.match_index,
+            needs_snapshot: it.needs_snapshot.is_some(),
+            round_trip: round_trips.get(&it.id).copied(),
+        }));
+        let leadership = (raft.state(), raft.term(), raft.leader());
+        let timing = raft.config().timing;
+        let has_new_members = status.members_version != membership.version;
+        if (status.state, status.term, status.leader) == leadership
+            && status.timing == timing
+            && !has_new_members
+            && status.refused.as_ref() == refused
+        {
+            return;
+        }
+        status.refused = refused.cloned();
+        (status.state, status.term, status.leader) = leadership;
+        status.timing = timing;
+        if has_new_members {
+            status.members_version = membership.version;
+            status.members = membership.members.clone().into();
+            status.group_timing = membership.timing;
+        }
+        status.revision += 1;
+    }
+
+    /// This follower has answered after this time. Returns what to warn of.
+    pub(crate) fn has_answered(&self, follower: ReplicaId, time: Duration) -> Option<String> {
+        let mut inner = self.lock();
+        let timing = inner.status.timing;
+        inner.pace.round_trips.insert(follower, time);
+        inner.pace.warning(Instant::now(), timing)
+    }
+
+    /// A flush of the log has taken this time.
+    pub(crate) fn flushed(&self, time: Duration) {
+        self.lock().pace.flushed(Instant::now(), time);
+    }
+
+    /// For how long nothing was heard of the group.
+    pub(crate) fn out_of_contact(&self) -> Duration {
+        self.since(self.lock().contact)
+    }
+
+    fn since(&self, contact: u64) -> Duration {
+        match contact > self.began {
+            true => Duration::from_nanos(clock::monotonic().saturating_sub(contact)),
+            false => Duration::MAX,
+        }
+    }
+
+    /// Publishes why the replica stopped. The first reason stays. Returns whether this is the first.
+    pub(crate) fn stopped(&self, reason: StopReason) -> bool {
+        let mut inner = self.lock();
+        let is_first = inner.status.stopped.is_none();
+        if is_first {
+            inner.status.stopped = Some(reason);
+            inner.status.leader = None;
+            inner.status.state = State::Follower;
+            inner.status.followers.clear();
+            inner.status.revision += 1;
+            drop(inner);
+            self.look_at_conditions();
+        }
+        is_first
+    }
+
+    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
+        self.lock().status.stopped.clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// All applied entries are in the log, durable and committed, though the applier may publish that before the algorithm
+    /// does.
+    fn status_in(&self, inner: &Inner) -> Status {
+        let applied = self.applier.applied.load(Ordering::Acquire);
+        Status {
+            last: inner.status.last.max(applied),
+            durable: inner.status.durable.max(applied),
+            committed: inner.status.committed.max(applied),
+            applied,
+            time: from_unix_nanos(clock::monotonic().wrapping_add(inner.time_ahead)),
+            last_matching_digest: self.applier.last_matching_digest.load(Ordering::Acquire),
+            out_of_contact: self.since(inner.contact),
+            flush: inner.pace.flush(),
+            fitting_timing: inner.pace.fitting(),
+            ..inner.status.clone()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use little_raft_core::{Config, Identity, Restored};
+
+    use super::*;
+
+    /// The status of a replica that has applied so much, and done nothing else since it started.
+    fn shared(applied: u64) -> Arc<SharedStatus> {
+        let identity = Identity {
+            cluster: 1,
+            replica: ReplicaId(1),
+            directory_id: 1,
+            boot: 1,
+            initial_members: Vec::new(),
+        };
+        let raft = Raft::new(Config::new(&identity), Restored::default(), clock::now());
+        let applier = ApplierProgress {
+            applied: Arc::new(applied.into()),
+            last_matching_digest: Arc::default(),
+        };
+        Arc::new(SharedStatus::new(&raft.expect("it is sound"), applier, 0))
+    }
+
+    #[test]
+    fn what_is_applied_is_shown_as_committed() {
+        let status = shared(5).get();
+        assert_eq!([status.last, status.durable, status.committed], [5; 3]);
+    }
+
+    #[test]
+    fn those_who_stopped_waiting_are_forgotten() {
+        let shared = shared(0);
+        let waiting = shared.when(|status| status.stopped.clone());
+        for _ in 0..100 {
+            drop(shared.when(|_| None::<()>));
+        }
+        shared.set_repair(None);
+        assert_eq!(shared.lock().conditions.len(), 1);
+        shared.stopped(StopReason::Requested);
+        assert!(waiting.wait().is_ok());
+    }
+}

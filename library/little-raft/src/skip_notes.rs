@@ -1,0 +1,111 @@
+//! A replica's notes about the entries at which its state machine has failed.
+//!
+//! A note is an empty file in the folder `skips` of the data directory, like `17@3-09c1f4e2.failed`. It changes by a rename. So an
+//! operator and a running replica need no lock: of "agree to skip it" and "try it again", only one succeeds.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use little_raft_engine::error::EntryId;
+
+/// The state of an entry at which the state machine has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Note {
+    /// The last attempt has failed. The replica removes this note before it tries again.
+    Failed,
+    /// An operator wants to skip the entry. This replica never applies it.
+    Agreed,
+    /// The group skips the entry.
+    Skipped,
+}
+
+impl Note {
+    const ALL: [Self; 3] = [Self::Failed, Self::Agreed, Self::Skipped];
+
+    fn extension(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::Agreed => "agreed",
+            Self::Skipped => "skipped",
+        }
+    }
+}
+
+/// The notes in one data directory. Each change is durable when it returns.
+pub struct Notes {
+    data_dir: PathBuf,
+    folder: PathBuf,
+}
+
+impl Notes {
+    /// Opens the notes of a data directory.
+    pub fn new(data_dir: &Path) -> Self {
+        Self {
+            data_dir: data_dir.into(),
+            folder: data_dir.join("skips"),
+        }
+    }
+
+    /// Returns all notes, in the order of the log.
+    pub fn all(&self) -> io::Result<BTreeMap<EntryId, Note>> {
+        let files = match fs::read_dir(&self.folder) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
+            files => files?,
+        };
+        let mut all = BTreeMap::new();
+        for file in files {
+            all.extend(file?.file_name().to_str().and_then(parse));
+        }
+        Ok(all)
+    }
+
+    /// Returns the note about `entry`, if any.
+    pub fn of(&self, entry: EntryId) -> io::Result<Option<Note>> {
+        Ok(self.all()?.remove(&entry))
+    }
+
+    /// Notes that the state machine has failed at an entry.
+    pub fn add_failed(&self, entry: EntryId) -> io::Result<()> {
+        fs::create_dir_all(&self.folder)?;
+        let path = self.path(entry, Note::Failed);
+        let mut file = File::options();
+        file.append(true).create(true).mode(0o600).open(path)?;
+        flush(&self.folder).and_then(|()| flush(&self.data_dir))
+    }
+
+    /// Changes a note. Returns whether it was there.
+    pub fn change(&self, entry: EntryId, old: Note, new: Note) -> io::Result<bool> {
+        self.finish(fs::rename(self.path(entry, old), self.path(entry, new)))
+    }
+
+    /// Removes a note. Returns whether it was there.
+    pub fn remove(&self, entry: EntryId, note: Note) -> io::Result<bool> {
+        self.finish(fs::remove_file(self.path(entry, note)))
+    }
+
+    fn finish(&self, change: io::Result<()>) -> io::Result<bool> {
+        match change {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            change => change.and_then(|()| flush(&self.folder)).map(|()| true),
+        }
+    }
+
+    /// Some file systems allow no colon in a name.
+    fn path(&self, entry: EntryId, note: Note) -> PathBuf {
+        let name = format!("{entry}.{}", note.extension());
+        self.folder.join(name.replace(':', "-"))
+    }
+}
+
+fn parse(name: &str) -> Option<(EntryId, Note)> {
+    let (entry, extension) = name.split_once('.')?;
+    let note = Note::ALL.iter().find(|it| it.extension() == extension)?;
+    Some((entry.replace('-', ":").parse().ok()?, *note))
+}
+
+fn flush(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}

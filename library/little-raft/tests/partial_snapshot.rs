@@ -1,0 +1,114 @@
+//! A partly received snapshot survives a restart of the built-in storage.
+
+use little_raft::cluster::{ReplicaId, Witness};
+use little_raft::internals::WalStorage;
+use little_raft::raw::{Bytes, Position, Snapshot};
+use little_raft::storage::{Base, Bootstrap, Storage};
+use little_raft_core::message::{Content, InstallSnapshot, SnapshotOutcome};
+use little_raft_engine::{EngineInput, FileWork, Files, FullSnapshot};
+
+const AT: Position = Position { term: 1, index: 5 };
+const LEADER: ReplicaId = ReplicaId(2);
+const NEXT_LEADER: ReplicaId = ReplicaId(3);
+
+fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
+    match store.run::<Witness>(FileWork::Piece(from, piece.into())) {
+        EngineInput::PieceStored(stored) => stored.reply.outcome,
+        _ => panic!("a piece was to be stored"),
+    }
+}
+
+fn whole(state: &str) -> Vec<u8> {
+    let (mut stream, view) = (Vec::new(), state.as_bytes().to_vec());
+    let sessions = Bytes::new();
+    let written = FullSnapshot { sessions, view }.write_to(&mut stream);
+    written.expect("memory takes it");
+    stream
+}
+
+fn kept(stream: &[u8]) -> Content {
+    let trailer = stream.last_chunk().expect("it has a trailer");
+    Content::Stored {
+        length: stream.len() as u64,
+        checksum: u32::from_le_bytes(*trailer),
+    }
+}
+
+/// The bytes of `stream` in `range`, as a piece of `content`.
+fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
+    InstallSnapshot {
+        number: 1,
+        base: Base {
+            position: AT,
+            ..Base::default()
+        },
+        content,
+        offset: range.start as u64,
+        data: Bytes::copy_from_slice(&stream[range.clone()]),
+        done: range.end == stream.len(),
+    }
+}
+
+fn question(piece: &InstallSnapshot) -> InstallSnapshot {
+    InstallSnapshot {
+        offset: 0,
+        data: Bytes::new(),
+        done: false,
+        ..piece.clone()
+    }
+}
+
+/// A loss of power may leave anything of it.
+#[test]
+fn partial_snapshot_is_resumed_unless_corrupt() {
+    let dir = std::env::temp_dir().join(format!("little-raft-part-{}", std::process::id()));
+    let _ = std::fs::remove_dir_all(&dir);
+    let stream = whole("a state");
+    let content = kept(&stream);
+    let (first, rest) = (
+        piece(content, &stream, 0..9),
+        piece(content, &stream, 9..stream.len()),
+    );
+    let restart = || {
+        let mut storage = WalStorage::new(&dir).without_threads();
+        let opened = storage.open(&Bootstrap {
+            cluster: 1,
+            replica: ReplicaId(1),
+            directory_id: 1,
+            initial_members: Vec::new(),
+        });
+        opened.expect("it opens");
+        (Files::new(storage.reader(), storage.snapshots()), storage)
+    };
+    for (rots, expected) in [
+        (true, SnapshotOutcome::Refused),
+        (false, SnapshotOutcome::Received),
+    ] {
+        let (mut store, storage) = restart();
+        assert_eq!(
+            take(&mut store, LEADER, first.clone()),
+            SnapshotOutcome::Stored(9)
+        );
+        drop((store, storage));
+        if rots {
+            rot(&dir);
+        }
+        let (mut store, _storage) = restart();
+        let outcome = take(&mut store, NEXT_LEADER, question(&rest));
+        assert_eq!(outcome, SnapshotOutcome::Stored(9));
+        assert_eq!(take(&mut store, NEXT_LEADER, rest.clone()), expected);
+        let outcome = take(&mut store, NEXT_LEADER, question(&rest));
+        assert_eq!(outcome, SnapshotOutcome::Stored(0), "nothing of it is left");
+    }
+    let _ = std::fs::remove_dir_all(&dir);
+}
+
+fn rot(dir: &std::path::Path) {
+    let files = std::fs::read_dir(dir.join("snapshots")).expect("it is a directory");
+    let mut files = files.map(|file| file.expect("it can be read").path());
+    let part = files.find(|file| file.extension() == Some("part".as_ref()));
+    let part = part.expect("something has arrived");
+    let mut bytes = std::fs::read(&part).expect("it is there");
+    *bytes.last_mut().expect("it is not empty") ^= 1;
+    std::fs::write(part, bytes).expect("it can be written");
+}

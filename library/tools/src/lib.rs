@@ -1,0 +1,17 @@
+//! Offline tools for the data directories of Little Raft replicas.
+//!
+//! - [`recover`] continues a cluster from one survivor after the loss of a quorum.
+//! - [`restore`] creates a new cluster from a backup.
+//! - [`skip`] skips a poison entry.
+//! - [`replay`] applies exported entries to a state machine outside of a cluster.
+//! - [`record`] replays the flight recorder, to explain elections.
+
+pub mod record;
+pub mod recover;
+pub mod replay;
+pub mod restore;
+pub mod skip;
+
+mod error;
+
+pub use error::RecoverError;
