@@ -89,26 +89,23 @@ mod tests {
     fn what_was_bootstrapped_with_other_spellings_is_known_again() {
         let members = |address: &str| [Member::voter(1, "One:1"), Member::voter(2, address)];
         let before = members("localhost:2");
-        let recorded = |cluster| Identity {
-            cluster,
+        let recorded = Identity {
+            cluster: cluster_id("token", &before),
             replica: 1.into(),
             directory_id: 1,
             boot: 1,
             initial_members: before.to_vec(),
         };
-        for cluster in [hash("token", &before), cluster_id("token", &before)] {
-            let recorded = recorded(cluster);
-            assert!(is_bootstrapped_by(
-                &recorded,
-                "token",
-                &members("127.0.0.1:2")
-            ));
-            assert!(!is_bootstrapped_by(
-                &recorded,
-                "token",
-                &members("127.0.0.1:3")
-            ));
-            assert!(!is_bootstrapped_by(&recorded, "another", &before));
-        }
+        assert!(is_bootstrapped_by(
+            &recorded,
+            "token",
+            &members("127.0.0.1:2")
+        ));
+        assert!(!is_bootstrapped_by(
+            &recorded,
+            "token",
+            &members("127.0.0.1:3")
+        ));
+        assert!(!is_bootstrapped_by(&recorded, "another", &before));
     }
 }

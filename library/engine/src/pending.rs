@@ -6,7 +6,7 @@ use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
@@ -76,6 +76,33 @@ pub fn enter_replica_thread() {
 /// Whether this thread is a replica's own.
 pub(crate) fn is_replica_thread() -> bool {
     IS_REPLICA_THREAD.get()
+}
+
+/// Runs a future to completion on this thread.
+///
+/// # Panics
+/// On a replica's own threads, where it could deadlock.
+pub fn block_on<F: Future>(future: F) -> F::Output {
+    struct Unpark(Thread);
+
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+
+    assert!(
+        !is_replica_thread(),
+        "a state machine or a read must not wait for a replica"
+    );
+    let waker = Arc::new(Unpark(thread::current())).into();
+    let mut future = std::pin::pin!(future);
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => thread::park(),
+        }
+    }
 }
 
 impl<T, E> Future for Pending<T, E> {

@@ -535,6 +535,36 @@ fn a_snapshot_may_overtake_the_applier() {
     assert_eq!(applier.applied(), at);
 }
 
+/// The log is reset after a snapshot arrives. Until then, it may hold entries that never committed.
+#[test]
+fn entries_below_an_installed_snapshot_are_not_exported() {
+    let mut storage = MemoryStorage::new();
+    let mut applier = applier(Membership::default(), &storage);
+    let written = storage.append(&[Write {
+        number: 1,
+        hard_state: Default::default(),
+        base: None,
+        entries: [entry(Position::new(1, 1))].into(),
+    }]);
+    written.expect("memory takes it");
+    let base = Base {
+        position: Position::new(1, 2),
+        ..Base::default()
+    };
+    let (sessions, view) = (Sessions::default().to_bytes(), Vec::new());
+    let saved = crate::storage::save(&storage, &base, &mut FullSnapshot { sessions, view });
+    saved.expect("memory takes it");
+    applier
+        .run(ApplyWork::Install(base))
+        .map(drop)
+        .expect("it is intact");
+    let exported = applier.applied_entries(1, 1, 1);
+    assert!(
+        matches!(exported, Err(crate::error::StorageError::Compacted(_))),
+        "{exported:?}"
+    );
+}
+
 /// Looks up how far the state machine is when it is woken.
 struct Look {
     shown: Arc<AtomicU64>,

@@ -73,6 +73,7 @@ mod client;
 mod clock;
 #[cfg(feature = "internals")]
 mod export;
+mod leadership;
 mod members;
 mod options;
 #[cfg(feature = "internals")]
@@ -86,6 +87,7 @@ mod runtime;
 mod serving;
 mod shared_status;
 mod skip_notes;
+mod subscription;
 mod transport;
 mod witness;
 

@@ -48,13 +48,16 @@ impl<M: RawStateMachine> Replica<M> {
     /// After [`ProposeError::Unknown`], the command may or may not be applied. After any other
     /// error, it is definitely not applied.
     pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
+        self.propose_for_response(&command, ProposeOptions::new())
+    }
+
+    pub(crate) fn propose_for_response(
+        &self,
+        command: &M::Command,
+        options: ProposeOptions,
+    ) -> Pending<M::Response, ProposeError> {
         let (answer, pending) = Answer::new();
-        self.submit(
-            &command,
-            ProposeOptions::new(),
-            Waiter::Response(answer),
-            None,
-        );
+        self.submit(command, options, Waiter::Response(answer), None);
         pending
     }
 

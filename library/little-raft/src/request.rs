@@ -3,3 +3,6 @@
 pub use little_raft_engine::proposal::{Committed, ProposeOptions};
 pub use little_raft_engine::read::Stale;
 pub use little_raft_engine::session::{Once, Session};
+
+pub use crate::leadership::Leadership;
+pub use crate::subscription::{LogItem, Subscription};

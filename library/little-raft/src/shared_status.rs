@@ -46,6 +46,8 @@ pub struct Status {
     pub committed: u64,
     /// The last index its state machine has applied; a witness has none, and this says nothing of it.
     pub applied: u64,
+    /// The term of the last applied entry. It may briefly lag behind [`applied`](Self::applied).
+    pub applied_term: u64,
     /// The last index at which its state machine had the same [digest](crate::RawStateMachine::digest) as a majority's; zero
     /// if that was not found out since it started.
     pub last_matching_digest: u64,
@@ -190,6 +192,7 @@ impl SharedStatus {
             durable: raft.durable(),
             committed: raft.committed(),
             applied: 0,
+            applied_term: 0,
             last_matching_digest: 0,
             members: membership.members.clone().into(),
             members_version: membership.version,
@@ -313,6 +316,7 @@ impl SharedStatus {
         status.last = raft.last().index;
         status.durable = raft.durable();
         status.committed = raft.committed();
+        status.applied_term = raft.term_at(raft.applied()).unwrap_or(0);
         status.followers.clear();
         let round_trips = &known.pace.round_trips;
         status.followers.extend(raft.followers().map(|it| Follower {

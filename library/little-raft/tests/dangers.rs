@@ -286,32 +286,27 @@ fn p54_what_another_leader_replaced_is_proposed_again() {
 fn p54_what_another_leader_committed_is_answered() {
     let group = Group::new(3);
     let old = group.leader();
-    let set_timing = |timing| {
-        outcome(group.at(old).set_timing(timing)).expect("they work together");
-        let is_set = |it: &Replica<Journal>| it.status().timing == timing;
-        until("all have the timing", || {
-            group.running().all(is_set).then_some(())
-        });
+    // The leader must stay until a follower has the next entry.
+    let patient = Timing {
+        election: Duration::from_secs(2),
+        ..timing()
     };
+    outcome(group.at(old).set_timing(patient)).expect("they work together");
+    let old = group.leader();
     // Now the leader knows where the log of one follower matches.
     assert_eq!(outcome(group.at(old).propose("first".into())), Ok(1));
-    // Until that one has the next entry, nobody else may lead.
-    set_timing(Timing {
-        election: Duration::from_secs(60),
-        ..timing()
-    });
     let others = (1..=3).filter(|id| *id != old);
     others.for_each(|id| group.hub.cut(id, old));
     let before = group.at(old).status().last;
-    let kept = group.at(old).propose("kept".into());
+    let options = little_raft::request::ProposeOptions::new().within(Duration::MAX);
+    let kept = group.at(old).propose_with("kept".into(), options);
     until("a follower has it", || {
         let lasts = group.running().map(|it| it.status().last);
         (lasts.filter(|last| *last > before).count() >= 2).then_some(())
     });
-    set_timing(timing());
     another_leader(&group, old);
     group.hub.heal();
-    assert_eq!(outcome(kept), Ok(2));
+    assert_eq!(common::response(kept), Ok(2));
 }
 
 fn another_leader(group: &Group, old: u64) -> u64 {

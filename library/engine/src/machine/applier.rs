@@ -54,6 +54,8 @@ pub struct Applier<M: RawStateMachine> {
     /// The index at which the last snapshot was taken, or up to which a durable machine had stored its state. The log can be cut
     /// behind a skipped entry once this has reached it.
     covered: u64,
+    /// The index of the last snapshot that was installed since startup, or zero.
+    installed: u64,
     /// The reads that wait for a snapshot. Set while the next entries are no longer in the log, because a snapshot that
     /// takes their place is about to be installed.
     until_install: Option<Vec<Box<dyn ReadTask<M>>>>,
@@ -189,6 +191,7 @@ impl<M: RawStateMachine> Applier<M> {
         let mut applier = Self {
             covered: newest.as_ref().map_or(0, |base| base.position.index),
             newest,
+            installed: 0,
             due_bytes: 0,
             received,
             shown: Arc::new(state.position().index.into()),
@@ -351,6 +354,12 @@ impl<M: RawStateMachine> Applier<M> {
         if first <= self.state.last_skipped() {
             return Err(StorageError::Compacted("an entry was skipped".into()));
         }
+        // The log may not have been reset yet, and still hold entries that never committed.
+        if first <= self.installed {
+            return Err(StorageError::Compacted(
+                "a snapshot replaced the entry".into(),
+            ));
+        }
         match last.min(self.applied().index) {
             last if last < first => Ok(Vec::new()),
             last => self.reader.entries(first, last, bytes_max),
@@ -446,6 +455,7 @@ impl<M: RawStateMachine> Applier<M> {
         self.show();
         (self.since_count, self.since_bytes) = (0, 0);
         self.covered = base.position.index;
+        self.installed = base.position.index;
         Ok(Applied {
             index: base.position.index,
             bytes: 0,

@@ -1,0 +1,106 @@
+//! Work that only the leader performs.
+
+use std::fmt;
+
+use little_raft_core::State;
+use little_raft_engine::error::{ProposeError, StopReason};
+use little_raft_engine::pending::Pending;
+use little_raft_engine::proposal::ProposeOptions;
+use little_raft_engine::raw::RawStateMachine;
+
+use crate::replica::Replica;
+use crate::shared_status::Status;
+
+impl<M: RawStateMachine> Replica<M> {
+    /// Waits until this replica is the leader and has applied every command of earlier terms.
+    ///
+    /// Use it to run a task, such as a scheduler, on one replica at a time:
+    ///
+    /// ```no_run
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # use little_raft::{Replica, error::StopReason, request::Leadership};
+    /// # async fn schedule(_: &Leadership<Counter>) {}
+    /// # async fn run(replica: Replica<Counter>) -> Result<(), StopReason> {
+    /// loop {
+    ///     let leadership = replica.leadership().await?;
+    ///     tokio::select! {
+    ///         () = schedule(&leadership) => {}
+    ///         lost = leadership.lost() => lost?,
+    ///     }
+    /// }
+    /// # }
+    /// # fn main() {}
+    /// ```
+    ///
+    /// # Errors
+    /// If the replica stops first. There is no timeout.
+    pub fn leadership(&self) -> Pending<Leadership<M>, StopReason> {
+        let replica = self.clone();
+        self.runtime().status.when(move |status: &Status| {
+            // A leader starts its term with an empty entry, which follows all earlier ones (Raft §8).
+            let is_ready = status.state == State::Leader && status.applied_term == status.term;
+            is_ready.then(|| Leadership {
+                replica: replica.clone(),
+                term: status.term,
+            })
+        })
+    }
+}
+
+/// One term of a replica's leadership, returned by [`Replica::leadership`].
+///
+/// A partitioned or paused leader learns late that it was replaced, so two replicas can briefly
+/// both hold a `Leadership`. Commands from [`propose`](Self::propose) are safe regardless. To
+/// protect an external system, pass it [`term`](Self::term) as a fencing token.
+///
+/// Like a clone of the [`Replica`], it keeps the replica running.
+pub struct Leadership<M: RawStateMachine> {
+    replica: Replica<M>,
+    term: u64,
+}
+
+impl<M: RawStateMachine> Leadership<M> {
+    /// Returns the term, which is higher than that of every earlier leader.
+    pub fn term(&self) -> u64 {
+        self.term
+    }
+
+    /// Waits until the replica is no longer the leader of this term.
+    ///
+    /// # Errors
+    /// If the replica has stopped.
+    pub fn lost(&self) -> Pending<(), StopReason> {
+        let term = self.term;
+        self.replica.runtime().status.when(move |status: &Status| {
+            let is_lost = (status.state, status.term) != (State::Leader, term);
+            (is_lost && status.stopped.is_none()).then_some(())
+        })
+    }
+
+    /// Proposes a command that can only be appended in this term, and so is never applied after a
+    /// command of a later leader.
+    ///
+    /// # Errors
+    /// [`ProposeError::OtherTerm`] if another leader was elected, and those of
+    /// [`Replica::propose`].
+    pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
+        let options = ProposeOptions::new().in_term(self.term);
+        self.replica.propose_for_response(&command, options)
+    }
+}
+
+impl<M: RawStateMachine> Clone for Leadership<M> {
+    fn clone(&self) -> Self {
+        Self {
+            replica: self.replica.clone(),
+            term: self.term,
+        }
+    }
+}
+
+impl<M: RawStateMachine> fmt::Debug for Leadership<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut leadership = f.debug_struct("Leadership");
+        leadership.field("term", &self.term).finish_non_exhaustive()
+    }
+}

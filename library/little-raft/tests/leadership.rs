@@ -1,0 +1,93 @@
+//! Leader-only work.
+
+mod common;
+
+use std::sync::atomic::Ordering;
+
+use common::{Group, Journal, outcome, until};
+use little_raft::error::{ProposeError, StopReason};
+use little_raft::status::State;
+
+#[test]
+fn leadership_waits_until_earlier_terms_are_applied() {
+    let mut group = Group::new(3);
+    let (old, new) = (group.leader(), group.follower());
+    let slow = Journal::default();
+    let (stuck, is_stuck) = (slow.stuck.clone(), slow.is_stuck.clone());
+    stuck.store(true, Ordering::SeqCst);
+    group.kill(new);
+    group.start_with(new, slow, |builder| builder);
+    outcome(group.at(old).propose("stuck".into())).expect("it is applied");
+    until("it hangs", || is_stuck.load(Ordering::SeqCst).then_some(()));
+
+    let leadership = group.at(new).leadership();
+    let elected = group.at(new).status_when(|it| it.state == State::Leader);
+    let elect = || {
+        _ = outcome(
+            group
+                .at(group.leader())
+                .transfer_leadership(Some(new.into())),
+        )
+    };
+    until("it is elected", || {
+        elect();
+        elected.is_ready().then_some(())
+    });
+    assert!(!leadership.is_ready());
+
+    stuck.store(false, Ordering::SeqCst);
+    until("it is ready", || {
+        elect();
+        leadership.is_ready().then_some(())
+    });
+    let seen = outcome(group.at(new).read_stale(|it| it.commands.len()));
+    assert_eq!(seen.expect("it runs").value, 1);
+}
+
+#[test]
+fn deposed_leader_is_notified_and_fenced() {
+    let group = Group::new(3);
+    let (old, leadership) = until("a leader applies a command", || {
+        let id = group.leader();
+        let leadership = group.at(id).leadership();
+        let leadership = leadership
+            .wait_timeout(common::timing().election)
+            .ok()?
+            .ok()?;
+        outcome(leadership.propose("in time".into())).ok()?;
+        Some((id, leadership))
+    });
+    let lost = leadership.lost();
+    group.hub.isolate(old);
+    assert_eq!(outcome(lost), Ok(()));
+    until("a later term", || {
+        let is_later = |id| id != old && group.at(id).status().term > leadership.term();
+        (1..=3).any(is_later).then_some(())
+    });
+    group.hub.heal();
+    let knows_successor = {
+        let term = leadership.term();
+        group
+            .at(old)
+            .status_when(move |it| it.term > term && it.leader.is_some())
+    };
+    outcome(knows_successor).expect("it runs");
+
+    let late = outcome(leadership.propose("late".into()));
+    assert!(
+        matches!(late, Err(ProposeError::OtherTerm { .. })),
+        "{late:?}"
+    );
+}
+
+#[test]
+fn stop_ends_leadership_with_its_reason() {
+    let group = Group::new(1);
+    let leadership = outcome(group.at(1).leadership()).expect("it is elected");
+    let lost = leadership.lost();
+    assert!(!lost.is_ready());
+    outcome(group.at(1).stop()).expect("nothing failed");
+    assert_eq!(outcome(lost), Err(StopReason::Requested));
+    let again = outcome(group.at(1).leadership());
+    assert_eq!(again.err(), Some(StopReason::Requested));
+}

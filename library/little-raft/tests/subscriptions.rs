@@ -1,0 +1,117 @@
+//! Subscriptions to committed commands.
+
+mod common;
+
+use std::pin::{Pin, pin};
+use std::task::{Context, Waker};
+
+use common::{Group, outcome, until};
+use futures_core::Stream;
+use little_raft::error::ReadError;
+use little_raft::request::ProposeOptions;
+use little_raft_engine::pending::block_on;
+
+#[test]
+fn follower_delivers_old_and_new_commands_in_order() {
+    let group = Group::new(3);
+    let (leader, follower) = (group.at(group.leader()), group.at(group.follower()));
+    let propose = |number: usize| {
+        // Together, these need several reads.
+        let command = number.to_string().repeat(50_000);
+        let committed = outcome(leader.propose_with(command.clone().into(), ProposeOptions::new()));
+        (committed.expect("it is applied").index, command.into())
+    };
+    let mut expected = Vec::from_iter((0..10).map(propose));
+    let mut subscription = follower.subscribe(expected[2].0);
+    expected.extend((10..20).map(propose));
+    for command in &expected[2..] {
+        let item = subscription.blocking_recv().expect("the log has it");
+        assert!((item.index, item.command) == *command && item.once.is_none());
+        assert!(follower.status().applied >= item.index);
+    }
+}
+
+#[test]
+fn retry_is_delivered_with_the_same_session_key() {
+    let group = Group::new(1);
+    let replica = group.at(1);
+    let once = outcome(replica.register_session()).expect("it runs").once();
+    let mut subscription = replica.subscribe(0);
+    for _ in 0..2 {
+        let attempt = replica.propose_with("pay".into(), ProposeOptions::new().once(once));
+        let committed = outcome(attempt).expect("it is applied");
+        let item = subscription.blocking_recv().expect("the log has it");
+        assert_eq!((committed.response, item.index), (1, committed.index));
+        assert_eq!((item.command, item.once), ("pay".into(), Some(once)));
+    }
+}
+
+#[test]
+fn cancelled_recv_loses_no_command() {
+    let group = Group::new(1);
+    let mut subscription = group.at(1).subscribe(1);
+    let mut poll_once = || {
+        let polled = pin!(subscription.recv()).poll(&mut Context::from_waker(Waker::noop()));
+        polled.map(|item| item.expect("the log has it").command)
+    };
+    assert!(poll_once().is_pending());
+    for command in ["one", "two"] {
+        outcome(group.at(1).propose(command.into())).expect("it is applied");
+        let received = until("it arrives", || match poll_once() {
+            std::task::Poll::Ready(command) => Some(command),
+            std::task::Poll::Pending => None,
+        });
+        assert_eq!(received, command);
+    }
+}
+
+/// Takes a snapshot after each of 30 commands, and returns the index of the tenth from the end.
+fn write_and_compact(group: &Group) -> u64 {
+    let replica = group.at(1);
+    for _ in 0..30 {
+        outcome(replica.propose("+".into())).expect("it is applied");
+        outcome(replica.take_snapshot()).expect("it is saved");
+    }
+    replica.status().applied - 9
+}
+
+#[test]
+fn lagging_subscriber_gets_an_error_and_its_stream_ends() {
+    let group = Group::new(1);
+    let index = write_and_compact(&group);
+    let mut subscription = group.at(1).subscribe(index);
+    let mut next = || {
+        block_on(std::future::poll_fn(|it| {
+            Pin::new(&mut subscription).poll_next(it)
+        }))
+    };
+    assert_eq!(next(), Some(Err(ReadError::Compacted { index })));
+    assert_eq!(next(), None);
+}
+
+#[test]
+fn retention_keeps_entries_that_snapshots_cover() {
+    let group = Group::with(1, |it| it.options(|it| it.retained_entries = Some(10)));
+    let index = write_and_compact(&group);
+    let first = |index| {
+        group
+            .at(1)
+            .subscribe(index)
+            .blocking_recv()
+            .map(|it| it.index)
+    };
+    assert_eq!(first(index), Ok(index));
+    assert_eq!(first(1), Err(ReadError::Compacted { index: 1 }));
+}
+
+#[test]
+fn stop_ends_a_waiting_subscription() {
+    let group = Group::new(1);
+    let mut subscription = group.at(1).subscribe(1);
+    let subscriber = std::thread::spawn(move || subscription.blocking_recv());
+    outcome(group.at(1).stop()).expect("nothing failed");
+    assert_eq!(
+        subscriber.join().expect("no panic"),
+        Err(ReadError::Stopped)
+    );
+}
