@@ -12,8 +12,8 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::error::{ArchiveError, Result};
 
-const PLAIN: &[u8; 5] = b"LRA2p";
-const ENCRYPTED: &[u8; 5] = b"LRA2e";
+const PLAIN: &[u8; 5] = b"LRA3p";
+const ENCRYPTED: &[u8; 5] = b"LRA3e";
 const SALT_BYTES: usize = 32;
 const KEY_BYTES_MIN: usize = 32;
 /// The most bytes of an unpacked object (rule 11). A segment has some MiB, and one command more.
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn object_of_another_version_is_not_corrupted() {
-        for content in [&b"LRA9p...."[..], b"LRA1p...."] {
+        for content in [&b"LRA9p...."[..], b"LRA2p...."] {
             let object = [content, &checksum("name", content)].concat();
             let result = unseal(None, "name", &object);
             assert!(matches!(result, Err(ArchiveError::Unreadable { .. })));

@@ -32,13 +32,18 @@ pub enum Bound {
 }
 
 /// Another replica refuses this one.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("replica {by} refuses this one: {reason}")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
     /// The other replica.
     pub by: ReplicaId,
     /// Its reason, with advice.
     pub reason: Arc<str>,
+}
+
+impl std::fmt::Display for Refused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "replica {} refuses this one: {}", self.by, self.reason)
+    }
 }
 
 /// Why a read gave nothing. It can always be tried again.
@@ -341,9 +346,17 @@ pub enum StopReason {
          remove it from the group, move its data directory aside, and add it anew as what it is to be"
     )]
     RoleMismatch,
-    /// A leader lacks entries that are committed here.
-    #[error("{0}")]
-    GroupLostEntries(#[from] GroupLostEntries),
+    /// The leader lacks entries that are committed here. The replica keeps its log and refuses to
+    /// start again, because it may have the last copy.
+    #[error(
+        "the other replicas have lost entries that were committed: they have another one at {at}. Most likely one of them was \
+         restored from an older copy of its data directory. This replica may have the only complete copy of the data: keep its \
+         directory, stop the others, and recover the group from it"
+    )]
+    GroupLostEntries {
+        /// The position at which the leader's log differs.
+        at: Position,
+    },
     /// Its log or a snapshot could not be written or read.
     #[error("its storage failed: {0}")]
     Storage(Arc<str>),
@@ -387,20 +400,6 @@ pub enum StopReason {
     /// Something panicked.
     #[error("a panic: {0}")]
     Panic(Arc<str>),
-}
-
-/// A replica has found another entry at its leader than the one that is committed here.
-///
-/// It keeps its log as it is, and does not run any more. `recover_group` and backups can use its directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the other replicas have lost entries that were committed: they have another one at {at}. Most likely one of them was \
-     restored from an older copy of its data directory. This replica may have the only complete copy of the data: keep its \
-     directory, stop the others, and recover the group from it"
-)]
-pub struct GroupLostEntries {
-    /// The leader's position that differs.
-    pub at: Position,
 }
 
 impl StopReason {

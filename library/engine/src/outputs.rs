@@ -2,7 +2,7 @@
 
 use little_raft_core::{Message, RaftEvent};
 
-use crate::error::{GroupLostEntries, StopReason};
+use crate::error::StopReason;
 use crate::event::Event;
 use crate::log_writer::LogWork;
 use crate::machine::applier::ApplyWork;
@@ -51,7 +51,7 @@ impl<M: RawStateMachine> Default for EngineOutputs<M> {
 pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
     match *event {
         RaftEvent::Removed => Some(StopReason::Removed),
-        RaftEvent::Diverged(at) => Some(GroupLostEntries { at }.into()),
+        RaftEvent::Diverged(at) => Some(StopReason::GroupLostEntries { at }),
         RaftEvent::WitnessMismatch => Some(StopReason::RoleMismatch),
         _ => None,
     }

@@ -182,7 +182,7 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Encrypts what replicas say to each other, and accepts only those with the right certificate. The same on every replica.
     /// For the built-in cluster only. [`Tls`] needs the feature `tls`; `library/examples/tls.rs` shows how to use it.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "net")]
     pub fn tls(mut self, certificates: Tls) -> Self {
         self.tls = Some(certificates);
         self

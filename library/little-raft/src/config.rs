@@ -2,6 +2,8 @@
 
 pub use little_raft_core::Timing;
 #[cfg(feature = "tls")]
-pub use little_raft_net::{Certificates, Tls};
+pub use little_raft_net::Certificates;
+#[cfg(feature = "net")]
+pub use little_raft_net::Tls;
 
 pub use crate::options::{BootstrapOptions, Options};

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 use little_raft_core::State;
 use little_raft_core::{Member, Raft, ReplicaId, Role, Timing};
-use thiserror::Error;
 
 use self::pace::Pace;
 use crate::clock;
@@ -83,8 +82,7 @@ pub struct Status {
 /// The replica keeps replicating and voting, but its reads wait and may time out. It counts as
 /// having a full disk: a leader transfers leadership or, if no other replica is eligible, rejects
 /// proposals with [`DiskFull`](crate::error::ProposeError::DiskFull).
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("applying is paused at index {index} until a retry succeeds: {message}")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ApplyError {
     /// The index that is being applied, committed or restored.
@@ -93,6 +91,16 @@ pub struct ApplyError {
     pub kind: io::ErrorKind,
     /// The message of the error.
     pub message: Arc<str>,
+}
+
+impl std::fmt::Display for ApplyError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { index, message, .. } = self;
+        write!(
+            f,
+            "applying is paused at index {index} until a retry succeeds: {message}"
+        )
+    }
 }
 
 /// A follower, as its leader sees it.

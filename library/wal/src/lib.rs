@@ -47,4 +47,4 @@ pub use upkeep::Upkeeper;
 pub use wal::{Appended, Options, Recovered, Wal};
 
 /// The format version of all files. A directory of another version is refused.
-pub(crate) const FORMAT_VERSION: u32 = 3;
+pub(crate) const FORMAT_VERSION: u32 = 4;

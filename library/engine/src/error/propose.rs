@@ -93,17 +93,24 @@ pub enum ProposeError {
 }
 
 /// Why a replica can't tell the outcome of a proposal (rule 9).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnknownCause {
-    /// The proposal's time was over, and a leader may have it.
-    #[error("its time is over")]
+    /// The proposal timed out after it was sent to a leader.
     TimeLimit,
-    /// The replica was far behind, and got a snapshot in place of the entries that would tell.
-    #[error("a snapshot took the place of the entries")]
+    /// The replica lagged, and received a snapshot instead of the entries that show the outcome.
     Snapshot,
-    /// The replica that was asked has stopped.
-    #[error("the replica has stopped")]
+    /// The replica that took the proposal has stopped.
     Stopped,
+}
+
+impl std::fmt::Display for UnknownCause {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::TimeLimit => "its time is over",
+            Self::Snapshot => "a snapshot took the place of the entries",
+            Self::Stopped => "the replica has stopped",
+        })
+    }
 }
 
 impl ProposeError {

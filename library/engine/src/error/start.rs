@@ -2,11 +2,11 @@
 
 use std::{fmt, io};
 
-use little_raft_core::{ConfigError, ReplicaId};
+use little_raft_core::{ConfigError, Position, ReplicaId};
 use thiserror::Error;
 
 use super::HealError;
-use super::{GroupLostEntries, StorageError};
+use super::{StopReason, StorageError};
 
 /// Why a replica could not start. `Debug` shows the same text: that is what people see when `main` returns the error.
 #[derive(Error)]
@@ -83,8 +83,11 @@ pub enum StartError {
     #[error("{0}")]
     Config(ConfigError),
     /// The replica has found that a leader lacks entries that are committed here.
-    #[error("{0}")]
-    GroupLostEntries(#[from] GroupLostEntries),
+    #[error("{}", StopReason::GroupLostEntries { at: *at })]
+    GroupLostEntries {
+        /// The position at which the leader's log differs.
+        at: Position,
+    },
     /// The storage can't be opened or used.
     #[error("{0}")]
     Storage(#[from] StorageError),

@@ -7,7 +7,7 @@ use little_raft_core::{Config, Identity, Now};
 
 use crate::config::EngineConfig;
 use crate::engine::Engine;
-use crate::error::{GroupLostEntries, StartError};
+use crate::error::StartError;
 use crate::log_writer::LogWriter;
 use crate::machine::applier::{Applier, ApplierConfig};
 use crate::machine::replicated::Replicated;
@@ -58,7 +58,7 @@ impl Opening {
         check_part::<M>(&opened)?;
         opened.identity.number_start(now.wall);
         if let Some(at) = opened.restored.hard_state.diverged_at {
-            return Err(GroupLostEntries { at }.into());
+            return Err(StartError::GroupLostEntries { at });
         }
         let snapshots = storage.snapshots();
         let mut recovery = recover(machine, &opened, &*snapshots)?;

@@ -152,10 +152,10 @@ fn stopped(reason: &StopReason) -> String {
             "组把它记录为见证者，而它启动时带有状态机，或者正好相反：请把它移出组，挪开它的数据目录，再按应有的身份加入"
                 .to_owned()
         }
-        StopReason::GroupLostEntries(lost) => format!(
+        StopReason::GroupLostEntries { at } => format!(
             "其他副本丢失了已经提交的条目：它们在 {} 处的条目不同。很可能其中一个是从数据目录的旧拷贝恢复的。\
              这个副本可能有唯一完整的数据：请保留它的目录，停止其他副本，并从它恢复组",
-            lost.at
+            at
         ),
         StopReason::Storage(error) => format!("它的存储出错：{error}"),
         StopReason::Damaged(damage) | StopReason::DamagedSnapshot(damage) => format!("它的数据已损坏：{damage}"),

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use little_raft::cluster::{Member, Membership, Role};
-use little_raft::error::{GroupLostEntries, StopReason};
+use little_raft::error::StopReason;
 use little_raft::internals::{Campaign, IgnoreReason, StepDown};
 use little_raft::raw::Position;
 use little_raft::status::Stage;
@@ -81,7 +81,7 @@ fn told() -> Vec<Event> {
         StopReason::Requested,
         StopReason::Removed,
         StopReason::RoleMismatch,
-        StopReason::GroupLostEntries(GroupLostEntries { at: AT }),
+        StopReason::GroupLostEntries { at: AT },
         StopReason::Storage(text.clone()),
         StopReason::Machine(text.clone()),
         StopReason::Diverged { index: 104 },

@@ -16,7 +16,7 @@ use rustix::io::Errno;
 
 use super::error::StoreError;
 use super::health::{Contained, Health};
-use super::point::{FORMAT, FORMAT_WITHOUT_SUM, Point};
+use super::point::{FORMAT, Point};
 use super::record::{Record, Revision};
 use super::registry::Registry;
 use super::space::Space;
@@ -224,10 +224,7 @@ impl Disk {
     /// # Errors
     /// If the records that were found aren't those that were written, or the disk refuses.
     pub fn check(&self, found: Sum) -> Result<(), StoreError> {
-        let format = self.read_meta(POINT)?;
-        let format = format.and_then(|stored| Point::format(&stored));
-        let written = self.read_meta(SUM)?;
-        match written.filter(|_| format != Some(FORMAT_WITHOUT_SUM)) {
+        match self.read_meta(SUM)? {
             Some(written) if Sum::decode(&written) == Some(found) => Ok(()),
             Some(_) => Err(self.health.damaged("records are missing".into())),
             None => {

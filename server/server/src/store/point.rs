@@ -7,8 +7,6 @@ use super::registry::Registry;
 
 /// The newest format of the file.
 pub const FORMAT: u32 = 2;
-/// The format of files that have no sum of their records, or one that an older version didn't keep up to date.
-pub const FORMAT_WITHOUT_SUM: u32 = 1;
 /// The value before the first compaction. It is below every revision that can be compacted: even 0 can be, once, as
 /// in etcd.
 pub const NEVER_COMPACTED: i64 = -1;
@@ -26,7 +24,7 @@ pub struct Point {
     pub compacted: i64,
     /// A checksum over all writes ever, the same on every replica at one revision.
     pub history: u32,
-    /// What the store keeps beside its keys. It is in a record of its own, which older files don't have.
+    /// What the store keeps beside its keys. It is in a record of its own.
     pub registry: Registry,
 }
 

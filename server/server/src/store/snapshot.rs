@@ -15,8 +15,6 @@ use super::registry::Registry;
 use super::state::State;
 
 const MAGIC: &[u8; 8] = b"lr-kv\0\0\x02";
-/// The older format, without attributes.
-const MAGIC_1: &[u8; 8] = b"lr-kv\0\0\x01";
 /// The most bytes of members' attributes and leases: some ten million leases.
 const REGISTRY_BYTES_MAX: usize = 256 << 20;
 /// The most bytes of a record. It is far above any request limit, and guards the allocation.
@@ -191,18 +189,16 @@ impl<'a> SnapshotReader<'a> {
             crc: 0,
         };
         let magic = snapshot.array::<8>()?;
-        if ![MAGIC, MAGIC_1].contains(&&magic) {
+        if &magic != MAGIC {
             return Err(invalid("it doesn't begin like a snapshot of this store"));
         }
-        let mut point = Point {
+        let point = Point {
             revision: i64::from_le_bytes(snapshot.array()?),
             compacted: i64::from_le_bytes(snapshot.array()?),
             history: u32::from_le_bytes(snapshot.array()?),
+            registry: read_registry(&mut snapshot)?,
             ..Point::default()
         };
-        if &magic == MAGIC {
-            point.registry = read_registry(&mut snapshot)?;
-        }
         Ok(Self {
             snapshot,
             point,
