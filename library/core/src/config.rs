@@ -95,11 +95,21 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Checks whether these timeouts can work together.
+    /// Checks that a cluster can meet these timeouts.
     ///
     /// # Errors
-    /// If the heartbeat is zero, or the election timeout is less than two heartbeats or more than an hour.
+    /// Unless the heartbeat interval is at least 1 ms, and the election timeout is at least 10 ms,
+    /// at least two heartbeat intervals and at most an hour.
     pub fn check(&self) -> Result<(), ConfigError> {
+        // Operating systems do not schedule threads reliably at shorter intervals.
+        if self.heartbeat < Duration::from_millis(1) || self.election < Duration::from_millis(10) {
+            return Err(ConfigError::Timing(*self));
+        }
+        self.check_consistency()
+    }
+
+    /// Checks only what the algorithm requires, because the model checker's clock has tiny units.
+    pub(crate) fn check_consistency(&self) -> Result<(), ConfigError> {
         let is_ordered = self.heartbeat <= self.election / 2;
         if self.heartbeat.is_zero() || !is_ordered || self.election > Duration::from_secs(3600) {
             return Err(ConfigError::Timing(*self));
@@ -145,8 +155,9 @@ impl fmt::Display for ConfigError {
         }) = self;
         write!(
             f,
-            "heartbeat {heartbeat:?} with election timeout {election:?}: the heartbeat must be longer than zero, \
-             the election timeout at least twice as long, and at most an hour"
+            "heartbeat {heartbeat:?} with election timeout {election:?}: the heartbeat must be \
+             at least 1ms, and the election timeout at least 10ms, at least twice the heartbeat \
+             and at most an hour"
         )
     }
 }

@@ -200,7 +200,8 @@ impl Common {
         Body::AppendEntriesReply(AppendEntriesReply {
             stamp,
             promise,
-            is_able_to_lead: self.is_able_to_lead(),
+            is_able_to_lead: self.is_able_to_lead() && !self.is_apply_stalled,
+            applied: self.log.applied,
             outcome,
         })
     }

@@ -53,7 +53,8 @@ pub enum Input {
     /// Answers a [`Fetch`](crate::Fetch) for this replica: consecutive entries from the first requested on, or none if
     /// they can't be read.
     Fetched(ReplicaId, Vec<Entry>),
-    /// Use these timeouts from now on. Timeouts that [`Timing::check`] refuses change nothing.
+    /// Changes only this replica's timeouts, unless [`Timing::check`] rejects them. Tests use it to
+    /// run replicas with different timeouts; a cluster is reconfigured with [`Change::SetTiming`].
     SetTiming(Timing),
     /// A snapshot covers all entries up to this index. The log may drop them.
     Compact(u64),
@@ -63,6 +64,9 @@ pub enum Input {
     /// Whether this replica can store new entries. If not (the disk is full), a leader refuses proposals and transfers
     /// leadership.
     HasDiskSpace(bool),
+    /// Whether the state machine is stalled. A stalled follower reports that it is not eligible to
+    /// lead, so that the leader does not select it as a successor.
+    ApplyStalled(bool),
     /// Transfer leadership to this voter, or to the most up-to-date one. This does nothing unless the replica leads.
     TransferLeadership(Option<ReplicaId>),
 }

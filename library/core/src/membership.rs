@@ -190,7 +190,10 @@ impl Membership {
 
     /// Whether a correct leader could have made this membership.
     pub(crate) fn is_plausible(&self) -> bool {
-        self.version < PLAUSIBLE_MAX && self.timing.is_none_or(|timing| timing.check().is_ok())
+        self.version < PLAUSIBLE_MAX
+            && self
+                .timing
+                .is_none_or(|timing| timing.check_consistency().is_ok())
     }
 }
 

@@ -180,8 +180,12 @@ pub struct AppendEntriesReply {
     pub stamp: Stamp,
     /// For how many nanoseconds from now the follower votes for no candidate. Zero without leases (rule 8).
     pub promise: u64,
-    /// Whether the follower can lead: it votes, has a state machine, and has room on its disk.
+    /// Whether the follower is eligible to lead: it votes, has a state machine that is not stalled,
+    /// and has room on its disk.
     pub is_able_to_lead: bool,
+    /// The follower's applied index. The algorithm ignores it; the engine uses it to detect that
+    /// the leader's state machine is stalled.
+    pub applied: u64,
     /// The outcome for the entries.
     pub outcome: AppendOutcome,
 }
@@ -323,7 +327,7 @@ codec_struct! {
     RequestVoteReply { number, kind, granted }
     AppendEntries { stamp, prev, committed, compact_to, entries, time, acknowledged }
     Heartbeat { stamp, committed }
-    AppendEntriesReply { stamp, promise, is_able_to_lead, outcome }
+    AppendEntriesReply { stamp, promise, is_able_to_lead, applied, outcome }
     InstallSnapshot { number, base, content, offset, data, done }
     InstallSnapshotReply { number, outcome }
     Forward { process, number, proposal }

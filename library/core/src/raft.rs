@@ -115,6 +115,8 @@ pub(crate) struct Common {
     pub(crate) disk: Disk,
     /// Whether there is room for new entries.
     pub(crate) has_disk_space: bool,
+    /// Whether the state machine has stopped making progress.
+    pub(crate) is_apply_stalled: bool,
     /// The last index of each batch that the state machine is applying. Invariant: rising, and above the applied index.
     pub(crate) applying: VecDeque<u64>,
     pub(crate) out: Outputs,
@@ -126,7 +128,7 @@ codec_struct! {
     Common {
         config, process, now, random, peers, outbox, term, vote, committed, log, standing, replaced_in, lost_up_to, leader,
         leaderless_terms, follower, reads, last_contact, promised_until, election_at, heartbeat_at, own_timing, group_timing,
-        no_step_down_before, disk, has_disk_space, applying, out, reported
+        no_step_down_before, disk, has_disk_space, is_apply_stalled, applying, out, reported
      }
 }
 
@@ -136,7 +138,7 @@ impl Raft {
     /// # Errors
     /// If the timeouts in `config` can't work together.
     pub fn new(config: Config, mut restored: Restored, now: Now) -> Result<Self, ConfigError> {
-        config.timing.check()?;
+        config.timing.check_consistency()?;
         let memberships = mem::take(&mut restored.memberships);
         let hard_state = restored.hard_state;
         let longest_promise = config.leases.map_or(0, |leases| nanos(leases.longest));
@@ -169,6 +171,7 @@ impl Raft {
             no_step_down_before: None,
             disk: Disk::default(),
             has_disk_space: true,
+            is_apply_stalled: false,
             applying: VecDeque::new(),
             out: Outputs::default(),
             reported: None,
@@ -214,6 +217,7 @@ impl Raft {
             Input::Compact(index) => common.compact(index),
             Input::SnapshotStored(base) => self.snapshot_stored(base),
             Input::HasDiskSpace(has_disk_space) => common.has_disk_space = has_disk_space,
+            Input::ApplyStalled(is_stalled) => common.is_apply_stalled = is_stalled,
             Input::Unreachable(peer) => {
                 self.if_leader(|leader, _| leader.handle_unreachable(peer));
             }

@@ -213,6 +213,7 @@ impl Any {
                 stamp: self.stamp(),
                 promise: self.number(),
                 is_able_to_lead: self.truth(),
+                applied: self.number(),
                 outcome: match (self.truth(), self.truth()) {
                     (true, true) => AppendOutcome::Heartbeat,
                     (true, false) => AppendOutcome::Matched(self.number()),

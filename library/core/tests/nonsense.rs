@@ -232,6 +232,7 @@ fn an_acknowledgement_beyond_the_log_does_not_count() {
             },
             promise: 0,
             is_able_to_lead: true,
+            applied: 0,
             outcome: AppendOutcome::Matched(index),
         };
         one.hear(2, term, Body::AppendEntriesReply(reply));
@@ -380,6 +381,7 @@ impl Any {
                 },
                 promise: self.number(0),
                 is_able_to_lead: true,
+                applied: 0,
                 outcome: match self.below(5) {
                     0 => AppendOutcome::Heartbeat,
                     1 | 2 => AppendOutcome::Matched(self.number(last)),

@@ -435,6 +435,7 @@ fn acknowledged(message: &Message) -> Option<Message> {
             stamp: append.stamp,
             promise: 0,
             is_able_to_lead: true,
+            applied: 0,
             outcome: AppendOutcome::Matched(last),
         }),
         ..message.clone()

@@ -68,6 +68,7 @@ fn answer(raft: &mut Raft, now: Now, asked: Message) {
             stamp: append.stamp,
             promise: 0,
             is_able_to_lead: true,
+            applied: 0,
             outcome: AppendOutcome::Rejected {
                 prev: append.prev.index,
                 hint: Position::default(),
@@ -101,6 +102,7 @@ fn a_leader_does_not_wait_for_entries_that_its_follower_already_has() {
             stamp: Stamp::default(),
             promise: 0,
             is_able_to_lead: true,
+            applied: 0,
             outcome: AppendOutcome::Matched(index),
         });
         let reply = message(2, raft.term(), reply);

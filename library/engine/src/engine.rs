@@ -3,6 +3,7 @@
 mod leader_timers;
 mod setup;
 mod snapshots;
+mod stall;
 mod users;
 
 use std::mem;
@@ -14,7 +15,9 @@ use little_raft_core::{
 };
 
 use self::leader_timers::LeaderTimers;
+use self::stall::Stall;
 use crate::address_changes::AddressChanges;
+use crate::backlog::Backlog;
 use crate::config::EngineConfig;
 use crate::error::Refused;
 use crate::event::explain;
@@ -64,6 +67,8 @@ pub struct Engine<M: RawStateMachine> {
     /// The last index that the applier was given, and its last report.
     applying: u64,
     applied: Applied,
+    backlog: Backlog,
+    stall: Stall,
     has_digests: bool,
 
     address_changes: AddressChanges,
@@ -140,6 +145,7 @@ impl<M: RawStateMachine> Engine<M> {
     pub fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
         let now = self.clock.tick(now);
         self.notice_leader(now);
+        self.report_stall(now);
         self.proposals
             .send(now, &mut self.raft, &mut self.outputs.ended);
         self.changes.send(now, &mut self.raft, &mut self.numbers);
@@ -168,13 +174,21 @@ impl<M: RawStateMachine> Engine<M> {
             self.proposal_refused(now, number, refusal);
         }
         // In this order: an entry is in the log before it is committed, and a snapshot comes before the entries behind it.
+        let was_idle = self.applying <= self.applied.index;
         if let Some(write) = raft.write {
+            if let Some(last) = write.entries.last() {
+                self.backlog.appended(now, last);
+            }
             self.write(write, raft.acknowledgement);
         }
         if let Some(base) = raft.install {
             self.install(base);
         }
         self.apply(raft.apply);
+        if was_idle {
+            self.backlog.start_window(now);
+            self.restart_stall_timer(now);
+        }
         for (ticket, index) in raft.reads {
             self.read_answered(ticket, index);
         }
@@ -216,7 +230,11 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     fn applied(&mut self, now: Now, applied: Applied) {
+        let entries = applied.index.saturating_sub(self.applied.index);
+        let remaining = self.raft.committed().saturating_sub(applied.index);
+        self.backlog.applied(now, entries, remaining);
         self.applied = applied;
+        self.restart_stall_timer(now);
         self.compaction.applied(applied.index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
         self.compaction.skipped = applied.skipped;
@@ -237,12 +255,19 @@ impl<M: RawStateMachine> Engine<M> {
             Body::AppendEntries(append) => Some(append.time),
             _ => None,
         };
+        let reply = match &message.body {
+            Body::AppendEntriesReply(reply) => Some(reply.clone()),
+            _ => None,
+        };
         self.events.look_at_message(now, &self.raft, &message);
         self.raft.step(now, Input::Message(message));
         // Only now is it known whether the sender leads.
         let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(time) = time.filter(|_| is_leaders) {
             self.clock.follow(time);
+        }
+        if let Some(reply) = reply.filter(|_| term == self.raft.term()) {
+            self.transfer_if_stalled(now, from, &reply);
         }
     }
 
@@ -272,6 +297,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.refused.take_if(|_| leader.is_some());
             let leads = leader == Some(self.raft.config().id);
             self.leader_timers = leads.then(|| self.start_leader_timers(now));
+            self.stall.last_transfer = now.monotonic;
             self.proposals.leader_changed();
             self.questions.repeat(now, &mut self.raft);
             self.end_transfers();

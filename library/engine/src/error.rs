@@ -19,18 +19,6 @@ mod heal;
 mod propose;
 mod start;
 
-/// A limit on what may wait at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum Bound {
-    /// This number of operations.
-    #[error("{0} operations")]
-    Count(usize),
-    /// This number of bytes of commands.
-    #[error("{0} bytes of commands")]
-    Bytes(usize),
-}
-
 /// Another replica refuses this one.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("replica {by} refuses this one: {reason}")]
@@ -64,9 +52,9 @@ pub enum ReadError {
         "the state machine here was busy until the read's time was over; try again, or ask another replica"
     )]
     MachineBusy,
-    /// Too much is waiting.
-    #[error("at most {0} may wait, and do already; try again later")]
-    Busy(Bound),
+    /// Too many reads or leader queries are pending on this replica. Retry with backoff.
+    #[error("too many requests are pending; try again later")]
+    Busy,
     /// The question is too long.
     #[error(
         "a question has at most {bytes_max} bytes, and this one {bytes}; propose a command, or ask in parts"

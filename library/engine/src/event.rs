@@ -35,6 +35,16 @@ pub enum Event {
     DiskFull,
     /// The log can grow again.
     DiskFree,
+    /// This leader is transferring leadership, because its state machine is stuck in work that
+    /// another voter completed long ago.
+    ApplyStalled {
+        /// The last index that the state machine has applied.
+        applied: u64,
+        /// The time since it last made progress.
+        duration: Duration,
+        /// The voter that is to take over.
+        successor: ReplicaId,
+    },
     /// This replica has begun to heal, or is whole again if the repair has ended.
     Healing(Repair),
     /// Something failed that the replica tries again, or can do without. The text says what, and why.
@@ -149,7 +159,10 @@ impl Observer {
             ) => {
                 tracing::warn!(%id, "{event}");
             }
-            Event::DiskFull | Event::Healing(_) | Event::Warning(_) => {
+            Event::ApplyStalled { .. }
+            | Event::DiskFull
+            | Event::Healing(_)
+            | Event::Warning(_) => {
                 tracing::warn!(%id, "{event}")
             }
             _ => tracing::info!(%id, "{event}"),

@@ -29,6 +29,7 @@ pub mod stopwatch;
 pub mod storage;
 
 mod address_changes;
+mod backlog;
 mod config;
 #[expect(clippy::module_inception, reason = "the folder's main file")]
 mod engine;
@@ -85,6 +86,10 @@ pub use waiting::reads::ReadTask;
 pub use waiting::submission::Submission;
 
 pub use crate::pending::{Abandoned, Answer, Wait};
+
+/// How long a driver applies a batch before it [yields](Applier::run_until), so that responses are
+/// released and the engine can measure the apply rate.
+pub const APPLY_SLICE: Duration = Duration::from_millis(100);
 
 /// How long a refused proposal waits before it is sent to the same leader again.
 const RETRY: Duration = Duration::from_millis(20);

@@ -236,7 +236,8 @@ pub trait Snapshot: Send + 'static {
     /// the bytes differ.
     ///
     /// # Errors
-    /// Any error, including those of `out`, abandons the snapshot.
+    /// Any error, including those of `out`, abandons the snapshot. Writes to `out` fail when the
+    /// replica stops, so return their errors promptly.
     fn write_to(&mut self, out: &mut dyn io::Write) -> io::Result<()>;
 }
 

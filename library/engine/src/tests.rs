@@ -19,13 +19,16 @@ use little_raft_core::{
 };
 
 use super::*;
-use crate::error::{Bound, ProposeError, ReadError, StopReason, UnknownCause};
+use crate::error::{ProposeError, ReadError, StopReason, UnknownCause};
 use crate::memory_storage::MemoryStorage;
 use crate::pending::{Answer, Pending};
 use crate::raw::RawStateMachine;
 use crate::storage::Storage;
 
+mod backpressure;
+mod cluster;
 mod proposals;
+mod stall;
 
 pub(crate) struct Nothing;
 
@@ -69,24 +72,30 @@ pub(crate) fn engine(election: Duration) -> Engine<Nothing> {
     engine_of(election, 0)
 }
 
-/// With so many entries in its log, all of them applied.
-fn engine_of(election: Duration, applied: u64) -> Engine<Nothing> {
+/// Returns the configuration and the empty log of one of three voters.
+fn initial_state(id: u64) -> (Config, Restored) {
     let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
     let identity = Identity {
         cluster: 1,
-        replica: ReplicaId(1),
-        directory_id: 1,
+        replica: ReplicaId(id),
+        directory_id: id,
         boot: 1,
         initial_members: initial_members.clone(),
     };
     let mut config = Config::new(&identity);
     config.bootstrap_wait = Duration::ZERO;
+    let mut restored = Restored::default();
+    restored.base.membership = Membership::initial(initial_members);
+    (config, restored)
+}
+
+/// With so many entries in its log, all of them applied.
+fn engine_of(election: Duration, applied: u64) -> Engine<Nothing> {
+    let (mut config, mut restored) = initial_state(1);
     config.timing = Timing {
         heartbeat: election / 2,
         election,
     };
-    let mut restored = Restored::default();
-    restored.base.membership = Membership::initial(initial_members);
     if applied > 0 {
         let entries = (1..=applied).map(|index| entry(Position::new(index, 1)));
         restored.tail = entries.collect();
@@ -241,7 +250,7 @@ fn reads_beyond_the_bound_are_refused() {
     });
     engine.take_outputs(START).ended.wake_all();
     assert!(second.is_ready() && !first.is_ready());
-    assert_eq!(second.wait(), Err(ReadError::Busy(Bound::Count(1))));
+    assert_eq!(second.wait(), Err(ReadError::Busy));
     engine.stop(false).wake_all();
     assert_eq!(first.wait(), Err(ReadError::Stopped));
 }
@@ -258,7 +267,7 @@ fn questions_beyond_the_bound_of_bytes_are_refused_until_earlier_ones_have_ended
     let mut engine = engine(Duration::from_secs(60));
     let [first, second] = [ask(&mut engine, START), ask(&mut engine, START)];
     assert!(second.is_ready() && !first.is_ready());
-    assert_eq!(second.wait(), Err(ReadError::Busy(Bound::Bytes(4_000))));
+    assert_eq!(second.wait(), Err(ReadError::Busy));
 
     let late = Now {
         monotonic: after(START, EngineConfig::default().timeout),
@@ -393,6 +402,7 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
         },
         promise: 0,
         is_able_to_lead: true,
+        applied: 0,
         outcome,
     });
     engine.step(now, EngineInput::message(from_2(engine, reply).into()));
@@ -486,7 +496,7 @@ fn a_read_behind_a_snapshot_is_not_served_at_the_end() {
     let [(before, served), (behind, dropped)] = [read(), read()];
     let install = ApplyWork::Install(Base::default());
     let works = [ApplyWork::Read(before), install, ApplyWork::Read(behind)];
-    applier.finish(works).expect("nothing can fail");
+    applier.finish(works, || false).expect("nothing can fail");
     assert_eq!(served.wait(), Ok(0));
     assert_eq!(dropped.wait(), Err(ReadError::Stopped));
 }

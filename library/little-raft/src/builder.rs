@@ -188,7 +188,8 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Heartbeat and election timeouts. The same on every replica.
+    /// Sets the heartbeat interval and the election timeout. Use the same values on all replicas.
+    /// Starting fails if [`Timing::check`] rejects them.
     pub fn timing(mut self, timing: Timing) -> Self {
         self.timing = timing;
         self

@@ -3,6 +3,6 @@
 #[cfg(feature = "net")]
 pub use little_raft_engine::error::ClientError;
 pub use little_raft_engine::error::{
-    Bound, ChangeError, DecodeError, EntryId, GroupLostEntries, MembersError, ProposeError,
-    ReadError, Refused, StartError, StopReason, StorageError, TransferError, UnknownCause,
+    ChangeError, DecodeError, EntryId, GroupLostEntries, MembersError, ProposeError, ReadError,
+    Refused, StartError, StopReason, StorageError, TransferError, UnknownCause,
 };

@@ -46,7 +46,7 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// # Errors
     /// After [`ProposeError::Unknown`], the command may or may not be applied. After any other
-    /// error, it is definitely not applied.
+    /// error, it is definitely not applied. An overloaded replica returns [`ProposeError::Busy`].
     pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
         let (answer, pending) = Answer::new();
         self.submit(
@@ -374,7 +374,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If the timeouts are invalid, and as for [`change_members`](Self::change_members).
+    /// If [`Timing::check`] rejects the timeouts, and as for
+    /// [`change_members`](Self::change_members).
     pub fn set_timing(&self, timing: Timing) -> Pending<Membership, MembersError> {
         self.change_members(MemberChange::new().set_timing(timing))
     }
@@ -451,9 +452,12 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Stops in order. A leader transfers leadership first, and waits half a second at most for that. The commands that the state
-    /// machine was given are applied and answered; other operations end as stopped or unknown. The log is flushed. This ends once the directory and
-    /// the address are free: then the replica can be started again.
+    /// Stops the replica, and resolves once its directory and address are free.
+    ///
+    /// A leader first transfers leadership, which takes at most 500 ms. The log is synced, and
+    /// snapshots that are being saved or sent are cancelled. Committed commands are applied for
+    /// about another 250 ms, and all other requests fail as stopped or unknown. A call into the
+    /// state machine is never interrupted, so `stop` waits for one that hangs.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));

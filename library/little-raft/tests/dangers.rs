@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use common::{Group, Journal, outcome, timing, until};
 use little_raft::cluster::{Inbox, Message, ReplicaId};
 use little_raft::config::Timing;
-use little_raft::error::{Bound, ProposeError, ReadError, StopReason, UnknownCause};
+use little_raft::error::{ProposeError, ReadError, StopReason, UnknownCause};
 use little_raft::request::ProposeOptions;
 use little_raft::status::{State, Status};
 use little_raft::storage::MemoryStorage;
@@ -162,10 +162,7 @@ fn reads_are_refused_beyond_the_bound<T>(
         }
         assert!(reads.len() < 200_000, "there is no bound");
     };
-    assert!(matches!(
-        outcome(refused),
-        Err(ReadError::Busy(Bound::Count(_)))
-    ));
+    assert!(matches!(outcome(refused), Err(ReadError::Busy)));
 
     stuck.store(false, Ordering::SeqCst);
     assert_eq!(outcome(holds_up), Ok(1));
@@ -240,7 +237,7 @@ fn a_leader_that_can_commit_nothing_takes_only_so_much() {
     group.hub.isolate(leader);
     let _taken = group.at(leader).propose(vec![b'x'; bytes_max].into());
     let refused = outcome(group.at(leader).propose("one more".into()));
-    assert_eq!(refused, Err(ProposeError::Busy(Bound::Bytes(bytes_max))));
+    assert_eq!(refused, Err(ProposeError::Busy));
 }
 
 #[test]

@@ -502,7 +502,9 @@ pub fn check_group_timing(timing: Timing) -> Result<(), String> {
              heartbeat is an election; nothing was changed"
         ));
     }
-    Ok(())
+    timing
+        .check()
+        .map_err(|error| format!("{error}; nothing was changed"))
 }
 
 /// Returns the `host:port` in a peer URL.

@@ -64,6 +64,7 @@ fn kind(event: &Event) -> Option<Kind> {
         Event::Healing(repair) if repair.ended.is_none() => Kind::Trouble,
         Event::DiskFree | Event::Healing(_) => Kind::Data,
         Event::Flushed(time) if *time >= SLOW_FLUSH => Kind::Trouble,
+        Event::ApplyStalled { .. } => Kind::Trouble,
         Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
         Event::Stopped(reason) if reason.is_failure() => Kind::Trouble,
         Event::Stopped(_) => Kind::Remark,

@@ -310,7 +310,7 @@ pub async fn ended<M: RawStateMachine>(replica: &Replica<M>) -> StopReason {
 
 fn not_read(error: ReadError) -> Status {
     match error {
-        ReadError::Busy(_) => too_many_requests(),
+        ReadError::Busy => too_many_requests(),
         ReadError::Stopped => stopped(),
         ReadError::MachineBusy => timed_out(),
         // A read can always be repeated, so it needs no error for an unknown outcome.
@@ -323,7 +323,7 @@ fn not_read(error: ReadError) -> Status {
 pub fn not_proposed(error: ProposeError) -> Status {
     match error {
         ProposeError::NoLeader | ProposeError::Refused(_) => no_leader(),
-        ProposeError::Busy(_) => too_many_requests(),
+        ProposeError::Busy => too_many_requests(),
         ProposeError::DiskFull => log_full(),
         ProposeError::TooLarge { .. } => refused(Refusal::TooLarge),
         ProposeError::Stopped => stopped(),

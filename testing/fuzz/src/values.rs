@@ -315,6 +315,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             stamp: stamp(u)?,
             promise: number(u)?,
             is_able_to_lead: u.arbitrary()?,
+            applied: number(u)?,
             outcome: append_outcome(u)?,
         }),
         4 => Body::InstallSnapshot(piece(u)?.into()),

@@ -18,6 +18,10 @@ pub struct Letter {
 
 impl Letter {
     pub(crate) fn new(mut message: Message) -> Self {
+        if let Body::AppendEntriesReply(reply) = &mut message.body {
+            // The algorithm ignores this field, so it must not distinguish states.
+            reply.applied = 0;
+        }
         let sent = moment(&mut message.body).map_or(0, std::mem::take);
         let mut hasher = DefaultHasher::new();
         message.hash(&mut hasher);

@@ -131,7 +131,7 @@ codec_enum! {
         Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { number, proposal } = 3, Read(ticket) = 4,
         Ask(number, question) = 5, Answer(question, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
         Fetched(to, entries) = 9, SetTiming(timing) = 10, Compact(index) = 11, SnapshotStored(base) = 12,
-        HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14
+        HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14, ApplyStalled(is_stalled) = 15
     }
     Apply as "batch" { Nothing = 0, Entries(slices) = 1, Stored { first, last } = 2 }
     RaftEvent as "event" {

@@ -45,6 +45,8 @@ impl<M: RawStateMachine> Engine<M> {
                 index: applied,
                 ..Applied::default()
             },
+            backlog: Backlog::new(raft.last().index),
+            stall: Stall::default(),
             has_digests: false,
             address_changes: AddressChanges::default(),
             compaction,

@@ -96,7 +96,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.outputs.apply.push(ApplyWork::Install(base));
     }
 
-    fn election_nanos(&self) -> u64 {
+    pub(super) fn election_nanos(&self) -> u64 {
         self.raft.config().timing.election.as_nanos() as u64
     }
 }

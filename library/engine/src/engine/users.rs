@@ -1,13 +1,14 @@
 //! The calls of users: how each begins to wait, and how the waits end that the applier doesn't answer.
 
 use std::mem;
+use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Input, Now, Refusal, State};
 
 use super::Engine;
 use crate::after;
-use crate::error::{Bound, ProposeError, ReadError, TransferError};
+use crate::error::{ProposeError, ReadError, TransferError};
 use crate::inputs::TransferRequest;
 use crate::pending::{Answer, Wait};
 use crate::raw::RawStateMachine;
@@ -18,13 +19,28 @@ use crate::waiting::submission::Submission;
 
 impl<M: RawStateMachine> Engine<M> {
     pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
-        let deadline = after(now, submission.within.unwrap_or(self.config.timeout));
+        let timeout = submission.within.unwrap_or(self.config.timeout);
+        if self.apply_wait() > timeout {
+            let reject = move || submission.waiter.fail(ProposeError::Busy);
+            return self.outputs.ended.add(reject);
+        }
+        let deadline = after(now, timeout);
         self.deadlines
             .add(deadline, submission.waiter.wait().expirable());
         self.events.taken_in(now, submission.given_at);
         let ended = &mut self.outputs.ended;
         self.proposals.add(submission, ended);
         self.proposals.send(now, &mut self.raft, ended);
+    }
+
+    /// Estimates how long a new proposal would wait for the local state machine.
+    fn apply_wait(&self) -> Duration {
+        // Entries that a received snapshot covers are never applied.
+        let applied = self.applied.index.max(self.raft.base().index);
+        // This replica's own proposals may not be in its log yet.
+        let last_own = self.applying + self.proposals.open() as u64;
+        self.backlog
+            .wait(applied, self.raft.last().index.max(last_own))
     }
 
     pub(super) fn proposal_refused(&mut self, now: Now, number: u64, refusal: Refusal) {
@@ -65,8 +81,7 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     fn refuse_read(&mut self, task: Box<dyn ReadTask<M>>) {
-        let error = ReadError::Busy(Bound::Count(self.config.reads_count_max));
-        self.outputs.ended.add(move || task.fail(error));
+        self.outputs.ended.add(move || task.fail(ReadError::Busy));
     }
 
     pub(super) fn ask_leader(
@@ -76,8 +91,8 @@ impl<M: RawStateMachine> Engine<M> {
         answer: Answer<Bytes, ReadError>,
     ) {
         let bytes_max = self.config.proposals_bytes_max;
-        if let Some(bound) = self.questions.exceeded_by(&question, bytes_max) {
-            let error = ReadError::Busy(bound);
+        if !self.questions.has_room_for(&question, bytes_max) {
+            let error = ReadError::Busy;
             return self.outputs.ended.add(move || answer.send(Err(error)));
         }
         self.deadlines

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::{Bound, Refused};
+use super::Refused;
 use crate::pending::Abandoned;
 
 /// How a proposal ended, if it was not applied here. All but [`Unknown`](Self::Unknown) are definite: the command
@@ -18,9 +18,13 @@ pub enum ProposeError {
     /// No leader was found in time, and others refuse this replica. Nothing was proposed.
     #[error("no leader was found in time, and {0}; nothing was proposed")]
     Refused(Refused),
-    /// Too much is waiting. Nothing was proposed; try again later.
-    #[error("at most {0} may wait, and more would; nothing was proposed, try again later")]
-    Busy(Bound),
+    /// The replica is overloaded. Nothing was proposed; retry with backoff.
+    ///
+    /// Either too many proposals are uncommitted, or this replica's state machine has a backlog
+    /// that might outlast the proposal's timeout. Under sustained overload, the backlog is limited
+    /// to about half of the timeout.
+    #[error("the replica is overloaded; nothing was proposed, try again later")]
+    Busy,
     /// The leader's disk is full, and no other replica can take over. Nothing was proposed; make room.
     #[error("the leader's disk is full; nothing was proposed, make room on it")]
     DiskFull,

@@ -28,7 +28,10 @@ impl Display for Event {
                  proposed until it can",
             ),
             Self::DiskFree => f.write_str("the log can grow again"),
-            Self::Healing(repair) => healing(repair, f),
+            Self::ApplyStalled { applied, duration, successor } => write!(f,
+                "the state machine has made no progress after index {applied} for \
+                 {duration:.1?}; transferring leadership to {successor}, which is ahead"),
+Self::Healing(repair) => healing(repair, f),
             Self::Warning(text) => f.write_str(text),
             Self::Stage(stage, time) => write!(f, "{stage:?}: a batch of writes took {time:.1?}"),
             Self::Flushed(time) => write!(f, "has flushed its log in {time:.1?}"),

@@ -157,6 +157,8 @@ pub struct SourceWanted {
 pub struct Done<M: RawStateMachine> {
     /// For the engine.
     pub applied: Option<Applied>,
+    /// The remainder of an interrupted batch, which must run before any other work.
+    pub rest: Option<ApplyWork<M>>,
     /// To be done elsewhere: it takes long.
     pub job: Option<Job<M::Snapshot>>,
     /// The follower for which no snapshot could be made.
@@ -213,8 +215,23 @@ impl<M: RawStateMachine> Applier<M> {
     /// # Errors
     /// An error is the end of the replica: the applier must not be used again.
     pub fn run(&mut self, work: ApplyWork<M>) -> Result<Done<M>, StopReason> {
+        self.run_until(work, &mut || false)
+    }
+
+    /// Like [`run`](Self::run), but interrupts a batch after any entry for which `should_yield`
+    /// returns `true`. The applied part is committed and answered, and the [rest](Done::rest) is
+    /// returned.
+    ///
+    /// # Errors
+    /// As for [`run`](Self::run).
+    pub fn run_until(
+        &mut self,
+        work: ApplyWork<M>,
+        should_yield: &mut dyn FnMut() -> bool,
+    ) -> Result<Done<M>, StopReason> {
         let mut done = Done {
             applied: None,
+            rest: None,
             job: None,
             source_failed: None,
             answered: None,
@@ -223,9 +240,10 @@ impl<M: RawStateMachine> Applier<M> {
             ApplyWork::Batch(mut batch) if self.until_install.is_some() => {
                 covered_by_snapshot(&mut batch.waiters)
             }
-            ApplyWork::Batch(batch) => {
-                done.applied = Some(self.apply_batch(batch)?);
+            ApplyWork::Batch(mut batch) => {
+                done.applied = Some(self.apply_batch(&mut batch, should_yield)?);
                 done.job = self.snapshot_if_due();
+                done.rest = self.rest_of(batch).map(ApplyWork::Batch);
             }
             ApplyWork::Install(base) => {
                 done.applied = Some(self.install(&base)?);
@@ -271,19 +289,23 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(done)
     }
 
-    /// Applies and answers what is left when the replica stops. Ends at a snapshot that is not installed yet: the work after
-    /// it needs the snapshot's state.
+    /// Applies and answers the work that is left when the replica stops, until `is_late` returns
+    /// `true`. It also ends at a snapshot that is not installed yet, because later work needs it.
     ///
     /// # Errors
     /// As [`run`](Self::run).
     pub fn finish(
         &mut self,
         works: impl IntoIterator<Item = ApplyWork<M>>,
+        mut is_late: impl FnMut() -> bool,
     ) -> Result<(), StopReason> {
         let works = works.into_iter();
         for work in works.take_while(|work| !matches!(work, ApplyWork::Install(_))) {
             if let ApplyWork::Batch(_) | ApplyWork::Read(_) = work {
-                self.run(work)?;
+                let done = self.run_until(work, &mut is_late)?;
+                if done.rest.is_some() || is_late() {
+                    break;
+                }
             }
         }
         Ok(())
@@ -362,13 +384,17 @@ impl<M: RawStateMachine> Applier<M> {
         unless_panicking(|| self.state.snapshot())
     }
 
-    fn apply_batch(&mut self, batch: Batch<M::Response>) -> Result<Applied, StopReason> {
-        let mut waiters = batch.waiters;
+    fn apply_batch(
+        &mut self,
+        batch: &mut Batch<M::Response>,
+        should_yield: &mut dyn FnMut() -> bool,
+    ) -> Result<Applied, StopReason> {
+        let waiters = &mut batch.waiters;
         let before = self.since_bytes;
         match batch.apply {
             Apply::Nothing => {}
-            Apply::Entries(runs) => {
-                self.apply_entries(&runs, &mut waiters)?;
+            Apply::Entries(ref runs) => {
+                self.apply_entries(runs, waiters, should_yield)?;
             }
             Apply::Stored { first, last } => {
                 let mut next = first;
@@ -376,22 +402,19 @@ impl<M: RawStateMachine> Applier<M> {
                     let entries = match self.stored(next, last) {
                         Err(StorageError::Compacted(_)) => {
                             self.await_install();
-                            covered_by_snapshot(&mut waiters);
+                            covered_by_snapshot(waiters);
                             break;
                         }
                         entries => entries?,
                     };
-                    next += entries.len() as u64;
-                    self.apply_entries(&[entries.into()], &mut waiters)?;
+                    if self.apply_entries(&[entries.into()], waiters, should_yield)? {
+                        break;
+                    }
+                    next = self.applied().index + 1;
                 }
             }
         }
         self.remove_staged();
-        assert!(
-            waiters.is_empty(),
-            "waiters beyond the end of their batch, at {:?}",
-            waiters.front()
-        );
         Ok(Applied {
             index: self.state.position().index,
             bytes: self.since_bytes - before,
@@ -404,13 +427,41 @@ impl<M: RawStateMachine> Applier<M> {
         })
     }
 
-    /// Applies consecutive entries, commits them to the machine, and answers those who waited for them.
+    /// Returns the part of `batch` that is still to be applied.
+    fn rest_of(&self, batch: Batch<M::Response>) -> Option<Batch<M::Response>> {
+        let Batch { apply, waiters } = batch;
+        let first = self.applied().index + 1;
+        let Some(last) = apply
+            .last()
+            .filter(|last| *last >= first && self.until_install.is_none())
+        else {
+            assert!(
+                waiters.is_empty(),
+                "waiters beyond the end of their batch, at {:?}",
+                waiters.front()
+            );
+            return None;
+        };
+        let apply = match apply {
+            Apply::Entries(runs) => {
+                let entries = runs.iter().flat_map(|run| run.iter());
+                let rest = entries.skip_while(|entry| entry.position.index < first);
+                Apply::Entries(vec![rest.cloned().collect()])
+            }
+            _ => Apply::Stored { first, last },
+        };
+        Some(Batch { apply, waiters })
+    }
+
+    /// Applies consecutive entries, commits them and answers their waiters. Returns whether it
+    /// yielded.
     fn apply_entries(
         &mut self,
         runs: &[Arc<[LogEntry]>],
         waiters: &mut Waiting<M::Response>,
-    ) -> Result<(), StopReason> {
-        let mut answers = Vec::new();
+        should_yield: &mut dyn FnMut() -> bool,
+    ) -> Result<bool, StopReason> {
+        let (mut answers, mut has_yielded) = (Vec::new(), false);
         for entry in runs.iter().flat_map(|run| run.iter()) {
             let ended = self.state.apply(entry)?;
             self.since_count += 1;
@@ -422,13 +473,17 @@ impl<M: RawStateMachine> Applier<M> {
                 let ended = ended.expect("users wait only for commands");
                 answers.extend(waiters.pop_front().map(|waiter| (waiter, ended)));
             }
+            has_yielded = should_yield();
+            if has_yielded {
+                break;
+            }
         }
         self.state.commit()?;
         self.show();
         for ((index, waiter), ended) in answers {
             waiter.end(index, ended);
         }
-        Ok(())
+        Ok(has_yielded)
     }
 
     fn serve(&self, read: Box<dyn ReadTask<M>>) {

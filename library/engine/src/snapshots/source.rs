@@ -139,6 +139,8 @@ impl Write for Rest<'_> {
         if self.skip == 0 {
             return self.out.write(data);
         }
+        // Lets `out` cancel the snapshot, although it receives no data yet.
+        self.out.flush()?;
         let count = self.skip.min(data.len() as u64);
         self.skip -= count;
         Ok(count as usize)

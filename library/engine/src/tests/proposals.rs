@@ -338,7 +338,7 @@ fn commands_beyond_the_bound_are_refused_until_others_are_committed() {
     let mut follower = Follower::new();
     let _fit = [(); 15].map(|()| follower.propose("a"));
     let refused = follower.propose("b");
-    assert_eq!(ended(refused), Err(ProposeError::Busy(Bound::Bytes(4_000))));
+    assert_eq!(ended(refused), Err(ProposeError::Busy));
     let [first, ..] = follower.forwarded(["a"; 15]);
     follower.append(&[&first], 1);
     let _fits = follower.propose("c");

@@ -21,7 +21,7 @@ use little_raft_core::{
     Entry, EntryKind, Input, Now, Position, Proposal, Raft, Refusal, prefix_of,
 };
 
-use crate::error::{Bound, ProposeError, UnknownCause};
+use crate::error::{ProposeError, UnknownCause};
 use crate::machine::applier::Waiting;
 use crate::recorded::RecordedRaft;
 use crate::waiting::ended::EndedWaits;
@@ -76,7 +76,7 @@ impl<R: Send + 'static> Proposals<R> {
         let is_full = self.bytes > 0 && self.bytes + submission.bytes() > self.bytes_max;
         self.bytes += submission.bytes();
         if is_full {
-            return self.fail(submission, self.busy(), ended);
+            return self.fail(submission, ProposeError::Busy, ended);
         }
         submission
             .waiter
@@ -210,7 +210,7 @@ impl<R: Send + 'static> Proposals<R> {
             return;
         }
         match refusal {
-            Refusal::Busy => self.fail_sent(first_lost.., self.busy(), ended),
+            Refusal::Busy => self.fail_sent(first_lost.., ProposeError::Busy, ended),
             Refusal::DiskFull => self.fail_sent(first_lost.., ProposeError::DiskFull, ended),
             Refusal::Gap(_) => self.take_back(first_lost),
             _ => {
@@ -300,9 +300,5 @@ impl<R: Send + 'static> Proposals<R> {
     fn fail(&mut self, submission: Submission<R>, error: ProposeError, ended: &mut EndedWaits) {
         self.bytes -= submission.bytes();
         ended.add(move || submission.waiter.fail(error));
-    }
-
-    fn busy(&self) -> ProposeError {
-        ProposeError::Busy(Bound::Bytes(self.bytes_max))
     }
 }

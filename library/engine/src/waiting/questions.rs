@@ -6,7 +6,7 @@ use bytes::Bytes;
 use little_raft_core::{Input, Now, Question};
 
 use crate::after;
-use crate::error::{Bound, ReadError};
+use crate::error::ReadError;
 use crate::pending::{Answer, Wait};
 use crate::recorded::RecordedRaft;
 use crate::waiting::ended::EndedWaits;
@@ -28,13 +28,10 @@ pub struct Questions {
 }
 
 impl Questions {
-    /// Returns the bound that one more question would exceed, if any. One always fits.
-    pub fn exceeded_by(&self, question: &[u8], bytes_max: usize) -> Option<Bound> {
-        if self.asked.len() >= COUNT_MAX {
-            return Some(Bound::Count(COUNT_MAX));
-        }
+    /// Returns whether one more query is within the limits. A single query always is.
+    pub fn has_room_for(&self, question: &[u8], bytes_max: usize) -> bool {
         let is_full = self.bytes > 0 && self.bytes + question.len() > bytes_max;
-        is_full.then_some(Bound::Bytes(bytes_max))
+        self.asked.len() < COUNT_MAX && !is_full
     }
 
     /// Asks the leader a user's question.

@@ -10,6 +10,7 @@ use little_raft_core::ReplicaId;
 use little_raft_core::message::InstallSnapshot;
 
 use super::Runtime;
+use super::cancel::Cancellation;
 use super::stop::lock;
 use crate::random::random;
 use little_raft_engine::raw::{RawStateMachine, Snapshot};
@@ -57,7 +58,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let mut downloads = lock(&self.downloads.0);
         downloads.as_mut()?.insert(to, requests);
         let started = self.spawn("raft-download", move |runtime| {
-            match read_pieces(source, runtime.piece_bytes, &wanted) {
+            match read_pieces(source, runtime.piece_bytes, &wanted, &runtime.cancellation) {
                 Err(error) if error.kind() != io::ErrorKind::ConnectionAborted => {
                     let text = format!("a snapshot for {to} can't be read: {error}");
                     runtime.observer.warn(text);
@@ -84,6 +85,7 @@ fn read_pieces<V: Snapshot>(
     mut source: Source<V>,
     piece_bytes: usize,
     wanted: &Receiver<Wanted>,
+    cancellation: &Cancellation,
 ) -> io::Result<()> {
     let label = source.label().clone();
     let hand_on = |offset, data: Vec<u8>, done| {
@@ -92,6 +94,6 @@ fn read_pieces<V: Snapshot>(
         sent.ok_or(io::ErrorKind::ConnectionAborted.into())
     };
     let mut writer = PieceWriter::new(0, piece_bytes, hand_on);
-    source.write_from(0, &mut writer)?;
+    source.write_from(0, &mut cancellation.wrap(&mut writer))?;
     writer.finish()
 }

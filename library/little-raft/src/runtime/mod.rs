@@ -20,6 +20,7 @@
 //!
 //! A panic or an error on any of these threads stops this replica, and no other: see `stop.rs`.
 
+mod cancel;
 #[cfg(feature = "net")]
 mod downloads;
 mod joining;
@@ -41,6 +42,7 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 use little_raft_core::{Entry, Input, Member, Message, ReplicaId};
 
+use self::cancel::Cancellation;
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Refused};
 use self::raft_thread::RaftThread;
@@ -110,6 +112,7 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     callers: OnceLock<AnswersCallers>,
     /// All threads but the raft thread, which waits for them at its end.
     workers: Mutex<Vec<JoinHandle<()>>>,
+    cancellation: Cancellation,
     end: End,
 }
 
@@ -174,6 +177,7 @@ impl<M: RawStateMachine> Runtime<M> {
             observer,
             callers: OnceLock::new(),
             workers: Mutex::default(),
+            cancellation: Cancellation::default(),
             end: End::default(),
         });
         runtime
@@ -265,7 +269,7 @@ impl<M: RawStateMachine> Runtime<M> {
     pub(crate) fn serve_read(&self, task: Box<dyn ReadTask<M>>) {
         let (refused, error) = match self.apply.offer(ApplyWork::Read(task), 0) {
             Ok(()) => return,
-            Err(Refused::Full(work, bound)) => (work, ReadError::Busy(bound)),
+            Err(Refused::Full(work)) => (work, ReadError::Busy),
             Err(Refused::Closed(work)) => (work, ReadError::Stopped),
         };
         if let ApplyWork::Read(task) = refused {
@@ -324,10 +328,10 @@ fn spawn<M: RawStateMachine>(raft_thread: RaftThread<M>) -> io::Result<()> {
 /// Ends the wait for an input that was not taken in: it changed nothing.
 fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>) {
     let (input, propose, read, members) = match refused {
-        Refused::Full(input, bound) => (
+        Refused::Full(input) => (
             input,
-            ProposeError::Busy(bound),
-            ReadError::Busy(bound),
+            ProposeError::Busy,
+            ReadError::Busy,
             MembersError::Busy,
         ),
         Refused::Closed(input) => (

@@ -4,8 +4,6 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use little_raft_engine::error::Bound;
-
 /// Limits for items that come from outside (rule 12). Beyond them, items are refused.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
@@ -16,8 +14,7 @@ pub(super) struct Limits {
 /// Why an item was not taken in.
 #[derive(Debug, PartialEq)]
 pub(super) enum Refused<T> {
-    /// This bound is reached.
-    Full(T, Bound),
+    Full(T),
     Closed(T),
 }
 
@@ -62,12 +59,9 @@ impl<T> Queue<T> {
             count_max,
             bytes_max,
         } = self.limits;
-        if state.count >= count_max {
-            return Err(Refused::Full(item, Bound::Count(count_max)));
-        }
         // One item always fits, however large.
-        if state.count > 0 && state.bytes + bytes > bytes_max {
-            return Err(Refused::Full(item, Bound::Bytes(bytes_max)));
+        if state.count >= count_max || (state.count > 0 && state.bytes + bytes > bytes_max) {
+            return Err(Refused::Full(item));
         }
         state.count += 1;
         state.bytes += bytes;
@@ -167,10 +161,10 @@ mod tests {
     fn what_comes_from_outside_is_bounded_in_count_and_in_bytes() {
         let queue = queue();
         assert_eq!(queue.offer(1, 100), Ok(()), "one always fits");
-        assert_eq!(queue.offer(2, 1), Err(Refused::Full(2, Bound::Bytes(10))));
+        assert_eq!(queue.offer(2, 1), Err(Refused::Full(2)));
         assert_eq!(queue.take(SECOND), Some([1].into()));
         assert_eq!((queue.offer(3, 1), queue.offer(4, 1)), (Ok(()), Ok(())));
-        assert_eq!(queue.offer(5, 1), Err(Refused::Full(5, Bound::Count(2))));
+        assert_eq!(queue.offer(5, 1), Err(Refused::Full(5)));
         queue.push(6);
         assert_eq!(queue.take(SECOND), Some([3, 4, 6].into()));
     }

@@ -63,8 +63,11 @@ impl<M: RawStateMachine> Runtime<M> {
                 Ok(())
             };
             let mut writer = PieceWriter::new(begin, self.piece_bytes, hand_on);
-            let written = source.write_from(begin, &mut writer);
+            let written = source.write_from(begin, &mut self.cancellation.wrap(&mut writer));
             let written = written.and_then(|()| writer.finish());
+            if self.cancellation.is_cancelled() {
+                break;
+            }
             if is_wanted {
                 written?;
             }

@@ -126,6 +126,7 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Lets all threads but the raft thread finish, and waits for them.
     pub(super) fn end_workers(&self) {
+        self.cancellation.cancel();
         self.log.close();
         self.files.close();
         self.record.close();

@@ -18,8 +18,8 @@ use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{self, SnapshotFiles};
 use little_raft_engine::{
-    Applier, ApplyWork, Done, EngineInput, FileWork, Files, FullSnapshot, Job, LogWriter, Reading,
-    Recording,
+    APPLY_SLICE, Applier, ApplyWork, Done, EngineInput, FileWork, Files, FullSnapshot, Job,
+    LogWriter, Reading, Recording,
 };
 
 /// How long to wait before a full storage is tried again.
@@ -28,6 +28,8 @@ const RETRY_FULL: Duration = Duration::from_millis(200);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time without a piece after which a snapshot counts as abandoned. Its sender gives up earlier.
 const ABANDONED: Duration = Duration::from_secs(120);
+/// How long a stopping replica continues to apply committed entries.
+const STOP_GRACE: Duration = Duration::from_millis(250);
 
 /// Makes writes durable: all that have queued up, with one flush.
 pub(super) fn write_log<M: RawStateMachine>(
@@ -188,16 +190,23 @@ fn apply_all<M: RawStateMachine>(
     works: &mut VecDeque<ApplyWork<M>>,
 ) -> Result<(), StopReason> {
     while let Some(taken) = runtime.apply.take(Duration::MAX) {
-        *works = taken;
-        while let Some(work) = works.pop_front() {
-            let done = applier.run(work)?;
+        works.extend(taken);
+        while !runtime.cancellation.is_cancelled() {
+            let Some(work) = works.pop_front() else { break };
+            let slice_end = clock::monotonic() + APPLY_SLICE.as_nanos() as u64;
+            let mut done = applier.run_until(work, &mut || clock::monotonic() >= slice_end)?;
+            if let Some(rest) = done.rest.take() {
+                works.push_front(rest);
+            }
             report(runtime, snapshots, done);
         }
     }
-    // In an orderly end, what is committed is still applied, and answered.
+    // An orderly stop applies a short backlog. The outcome of the remaining entries is unknown.
     let is_failure = |reason: StopReason| reason.is_failure();
     if !runtime.status.stop_reason().is_some_and(is_failure) {
-        applier.finish(runtime.apply.drain())?;
+        let deadline = Instant::now() + STOP_GRACE;
+        let left = works.drain(..).chain(runtime.apply.drain());
+        applier.finish(left, || Instant::now() >= deadline)?;
     }
     Ok(())
 }
@@ -229,10 +238,13 @@ fn save<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     snapshots: Arc<dyn SnapshotFiles>,
     base: Base,
-    mut snapshot: FullSnapshot<M::Snapshot>,
+    snapshot: FullSnapshot<M::Snapshot>,
 ) {
     let started = runtime.spawn("raft-save-snapshot", move |runtime| {
-        let saved = storage::save(&*snapshots, &base, &mut snapshot);
+        let saved = storage::save(&*snapshots, &base, &mut runtime.cancellation.wrap(snapshot));
+        if runtime.cancellation.is_cancelled() {
+            return Ok(());
+        }
         if let Err(error) = &saved {
             let at = base.position;
             runtime.observer.warn(format!(

@@ -22,6 +22,13 @@ pub fn sentence(event: &Event) -> String {
                 .to_owned()
         }
         Event::DiskFree => "的日志又可以增长了".to_owned(),
+        Event::ApplyStalled {
+            applied,
+            duration,
+            successor,
+        } => format!(
+            "的状态机在索引 {applied} 之后已停滞 {duration:.1?}，正在把领导权移交给 {successor}"
+        ),
         Event::Healing(repair) => healing(repair),
         Event::Warning(text) => format!("遇到了问题：{text}"),
         Event::Flushed(time) => format!("用了 {time:.1?} 才把日志刷盘"),

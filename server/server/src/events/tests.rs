@@ -94,6 +94,11 @@ fn told() -> Vec<Event> {
         Event::SnapshotReceived(OTHER, AT),
         Event::DiskFull,
         Event::DiskFree,
+        Event::ApplyStalled {
+            applied: 104,
+            duration: TIME,
+            successor: OTHER,
+        },
         Event::Warning("a file can't be removed: error 2".to_owned()),
         Event::Flushed(TIME),
     ];

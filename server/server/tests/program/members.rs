@@ -422,6 +422,11 @@ fn wrong_arguments_are_named() {
             1,
             "it may be 600s at most; nothing was changed",
         ),
+        (
+            &["timing", "set", "--heartbeat=1ms", "--election=5ms"],
+            1,
+            "the election timeout at least 10ms",
+        ),
     ];
     for (args, code, said) in cases {
         let refused = ctl(&all, args);

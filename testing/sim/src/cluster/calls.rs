@@ -76,7 +76,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     then.only_in == Some(wanted) && current != wanted
                 }
                 ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
-                ProposeError::Busy(_) => self.environment.has_little_room(),
+                ProposeError::Busy => self.environment.has_little_room(),
                 // No command is too large here, or skipped.
                 _ => false,
             };

@@ -363,7 +363,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         self.errors.push((self.calls[&tags[0]], error.clone()));
         let ProposeError::Unknown(cause) = error else {
             self.counts.not_applied += 1;
-            self.counts.busy += u64::from(matches!(error, ProposeError::Busy(_)));
+            self.counts.busy += u64::from(matches!(error, ProposeError::Busy));
             return self.never.extend(tags);
         };
         self.counts.unknown += 1;

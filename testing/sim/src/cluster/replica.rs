@@ -471,7 +471,11 @@ impl<M: RawStateMachine> Replica<M> {
         let Some(work) = self.to_apply.pop_front() else {
             return Ok(());
         };
-        let done = self.applier.run(work).map_err(|error| error.to_string())?;
+        let done = self.applier.run_until(work, &mut || random.chance(50));
+        let done = done.map_err(|error| error.to_string())?;
+        if let Some(rest) = done.rest {
+            self.to_apply.push_front(rest);
+        }
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
             self.give(EngineInput::Applied(applied));
@@ -532,7 +536,7 @@ impl<M: RawStateMachine> Replica<M> {
     pub(super) fn stop(mut self) -> Result<(), String> {
         let written = self.log.run(self.writes).and_then(|_| self.log.maintain());
         written.map_err(|error| error.to_string())?;
-        let finished = self.applier.finish(self.to_apply);
+        let finished = self.applier.finish(self.to_apply, || false);
         finished.map_err(|error| error.to_string())?;
         self.engine.stop(false).wake_all();
         Ok(())
