@@ -151,7 +151,6 @@ impl<M: RawStateMachine> Engine<M> {
         self.changes.send(now, &mut self.raft, &mut self.numbers);
         self.reads.send(now, &mut self.raft);
         self.pass_on_outputs(now);
-        self.proposals.note_times(now, &self.raft);
         self.changes.look(now, &self.raft, &mut self.outputs.ended);
         // Last, so that a wait whose outcome has just become known ends with that.
         self.expire(now);
@@ -179,7 +178,7 @@ impl<M: RawStateMachine> Engine<M> {
             if let Some(last) = write.entries.last() {
                 self.backlog.appended(now, last);
             }
-            self.write(write, raft.acknowledgement);
+            self.write(now, write, raft.acknowledgement);
         }
         if let Some(base) = raft.install {
             self.install(base);
@@ -206,9 +205,16 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Gives new entries to the log writer. Those of this replica's own proposals are among them.
-    fn write(&mut self, write: Write, acknowledgement: Option<Box<Message>>) {
+    fn write(&mut self, now: Now, write: Write, acknowledgement: Option<Box<Message>>) {
+        if let Some(first) = write.entries.first() {
+            self.events.stages.truncate(first.position.index);
+        }
         for entry in write.entries.iter() {
-            self.proposals.appended(entry);
+            if let Some(stopwatch) = self.proposals.appended(entry) {
+                self.events
+                    .stages
+                    .follow(now.monotonic, entry.position.index, stopwatch);
+            }
             self.changes.appended(entry);
         }
         self.outputs.write = Some(LogWork {

@@ -1,72 +1,41 @@
-//! The times of one command, for those who want to know why it took long.
+//! The stages of a single command, for tracing.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Tells how far one command has come, and when. `Replica::propose_timed` returns it.
-///
-/// It can be read at any time, also after the proposal has failed. The first time that is missing then says what it has waited for.
+use crate::event::Stage;
+
+/// Records when one command enters each [`Stage`]. `Replica::propose_timed` returns it.
 #[derive(Clone, Debug)]
 pub struct Stopwatch {
-    /// On the monotonic clock.
-    begun: u64,
-    times: Arc<Mutex<Times>>,
-}
-
-/// When a command has passed each step, counted from the call that proposed it. A step that it has not passed has `None`.
-///
-/// The steps follow each other in this order, and the state machine applies the command after the last one. If the command is lost and
-/// proposed again, the times are those of the last attempt.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Times {
-    /// A leader was known, and the command left for it.
-    pub sent: Option<Duration>,
-    /// Its entry was in this replica's log. On the leader, that is the time of `sent`.
-    pub appended: Option<Duration>,
-    /// Its entry was durable on this replica.
-    pub flushed: Option<Duration>,
-    /// This replica knew besides that a quorum has the entry durably. If the others were quicker, that is the time of `flushed`.
-    pub committed: Option<Duration>,
+    /// The time of the proposal, on the monotonic clock.
+    start: u64,
+    stages: Arc<Mutex<Vec<(Option<Stage>, Duration)>>>,
 }
 
 impl Stopwatch {
-    /// Starts at this time of the monotonic clock.
-    pub fn start(begun: u64) -> Self {
-        let times = Arc::default();
-        Self { begun, times }
+    /// Starts in [`Stage::Queued`] at this time of the monotonic clock.
+    pub fn start(start: u64) -> Self {
+        let stages = Arc::new(Mutex::new(vec![(Some(Stage::Queued), Duration::ZERO)]));
+        Self { start, stages }
     }
 
-    /// Returns the times so far.
-    pub fn times(&self) -> Times {
-        *self.lock()
+    /// Returns the stages of the latest attempt so far, each with its start relative to the
+    /// proposal. `None` is the round trip to the leader, until the entry is in the local log.
+    pub fn stages(&self) -> Vec<(Option<Stage>, Duration)> {
+        self.lock().clone()
     }
 
-    /// An attempt leaves for the leader. The times of earlier attempts count no more.
-    pub(crate) fn sent(&self, now: u64) {
-        *self.lock() = Times {
-            sent: Some(self.time_at(now)),
-            ..Times::default()
-        };
-    }
-
-    /// The entry is in the log, and may have come further. Each step keeps the time at which it was seen first.
-    pub(crate) fn seen(&self, now: u64, is_flushed: bool, is_committed: bool) {
-        let (mut times, time) = (self.lock(), self.time_at(now));
-        times.appended.get_or_insert(time);
-        if is_flushed {
-            times.flushed.get_or_insert(time);
+    /// Records the start of a stage. `None` starts a new attempt.
+    pub(crate) fn enter(&self, stage: Option<Stage>, now: u64) {
+        let mut stages = self.lock();
+        if stage.is_none() {
+            stages.truncate(1);
         }
-        if is_flushed && is_committed {
-            times.committed.get_or_insert(time);
-        }
+        stages.push((stage, Duration::from_nanos(now.saturating_sub(self.start))));
     }
 
-    fn time_at(&self, now: u64) -> Duration {
-        Duration::from_nanos(now.saturating_sub(self.begun))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Times> {
-        self.times.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Vec<(Option<Stage>, Duration)>> {
+        self.stages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,7 +5,7 @@
 pub use little_raft_core::{Campaign, IgnoreReason, StepDown, VoteRefusal};
 pub use little_raft_engine::context::{from_unix_nanos, to_unix_nanos};
 pub use little_raft_engine::identity::cluster_id;
-pub use little_raft_engine::stopwatch::{Stopwatch, Times};
+pub use little_raft_engine::stopwatch::Stopwatch;
 
 #[cfg(feature = "wal")]
 pub use crate::builtin::WalStorage;

@@ -27,7 +27,9 @@ impl<M: RawStateMachine> Engine<M> {
         let deadline = after(now, timeout);
         self.deadlines
             .add(deadline, submission.waiter.wait().expirable());
-        self.events.taken_in(now, submission.given_at);
+        if let Some(given_at) = submission.given_at {
+            self.events.stages.taken_in(now.monotonic, given_at);
+        }
         let ended = &mut self.outputs.ended;
         self.proposals.add(submission, ended);
         self.proposals.send(now, &mut self.raft, ended);

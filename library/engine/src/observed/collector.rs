@@ -14,7 +14,7 @@ pub(crate) struct EventCollector {
     /// Whether somebody wants to know how long writes and answers take.
     is_observed: bool,
     peer_faults: PeerFaults,
-    stages: Stages,
+    pub(crate) stages: Stages,
     round_trips: RoundTrips,
     /// The version of the membership that was told last.
     members_version: u64,
@@ -59,13 +59,6 @@ impl EventCollector {
         }
     }
 
-    /// The algorithm gets a proposal that was given to the replica at this time.
-    pub(crate) fn taken_in(&mut self, now: Now, given_at: Option<u64>) {
-        if let Some(given_at) = given_at {
-            self.stages.taken_in(now.monotonic, given_at);
-        }
-    }
-
     /// The algorithm has this to say.
     pub(crate) fn look_at_event(&mut self, event: RaftEvent) {
         if self.peer_faults.is_news(&event) {
@@ -81,7 +74,7 @@ impl EventCollector {
             self.members_version = membership.version;
             self.events.push(Event::Members(membership.clone()));
         }
-        if self.is_observed {
+        if self.is_observed || self.stages.has_stopwatches {
             let reached = Reached {
                 last: raft.last().index,
                 durable: raft.durable(),

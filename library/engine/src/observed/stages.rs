@@ -1,12 +1,24 @@
-//! How long writes take, and where: measured for each batch that the algorithm takes in at once, by the indices that it reaches.
+//! Follows writes through their stages by log index: each batch for the observer, and single
+//! entries for their stopwatches.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::event::Stage;
+use crate::stopwatch::Stopwatch;
 
 /// The most batches that are followed in one stage (rule 12): a state machine that hangs holds up all that come after it.
 const BATCHES_MAX: usize = 1_024;
+
+/// The stages of an entry that is in the log.
+const IN_LOG: [Stage; 3] = [Stage::Flushed, Stage::Committed, Stage::Applied];
+
+/// What the time in a stage is measured for.
+enum Timer {
+    /// A batch that entered the stage at this time.
+    Batch(u64),
+    Entry(Stopwatch),
+}
 
 /// The last index at the end of each stage.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,15 +36,30 @@ pub(crate) struct Stages {
     queued: Option<u64>,
     term: u64,
     last: u64,
-    /// The batches that are in the log, those that are durable too, and those that are committed too: each with its last index, and
-    /// since when it waits for the next stage.
-    waiting: [VecDeque<(u64, u64)>; 3],
+    /// The timers in each stage of [`IN_LOG`], ordered by their last index.
+    waiting: [VecDeque<(u64, Timer)>; 3],
+    /// Whether any entry has had a stopwatch.
+    pub(crate) has_stopwatches: bool,
 }
 
 impl Stages {
     /// The algorithm has taken in a proposal that was given to the replica at this time.
     pub(crate) fn taken_in(&mut self, now: u64, given_at: u64) {
         self.queued = self.queued.max(Some(now.saturating_sub(given_at)));
+    }
+
+    /// Follows the entry that was just appended at `index`.
+    pub(crate) fn follow(&mut self, now: u64, index: u64, stopwatch: &Stopwatch) {
+        self.has_stopwatches = true;
+        stopwatch.enter(Some(IN_LOG[0]), now);
+        self.waiting[0].push_back((index, Timer::Entry(stopwatch.clone())));
+    }
+
+    /// Drops the timers of replaced entries, because a write to the log starts at `index`.
+    pub(crate) fn truncate(&mut self, index: u64) {
+        for waiting in &mut self.waiting {
+            waiting.truncate(waiting.partition_point(|(last, _)| *last < index));
+        }
     }
 
     /// Gives the stages that batches have passed since the last look, in this term.
@@ -49,28 +76,42 @@ impl Stages {
         let mut passed = Vec::from_iter(queued);
         if term != self.term {
             // The log may have lost its end, and begin anew from there.
-            self.waiting = Default::default();
+            for waiting in &mut self.waiting {
+                waiting.retain(|(_, timer)| matches!(timer, Timer::Entry(_)));
+            }
             (self.term, self.last) = (term, reached.last);
         }
         if reached.last > self.last {
             self.last = reached.last;
             enter(&mut self.waiting[0], reached.last, now);
         }
-        let stages = [
-            (Stage::Flushed, reached.durable),
-            (Stage::Committed, reached.committed),
-            (Stage::Applied, reached.applied),
-        ];
-        for (at, (stage, index)) in stages.into_iter().enumerate() {
-            let count = self.waiting[at].partition_point(|(last, _)| *last <= index);
-            let batches = self.waiting[at].drain(..count).collect::<Vec<_>>();
-            // A follower learns late what is committed.
-            if leads || stage != Stage::Committed {
-                let times = batches.iter().map(|(_, since)| now.saturating_sub(*since));
-                passed.extend(times.map(|time| (stage, Duration::from_nanos(time))));
+        let ends = [reached.durable, reached.committed, reached.applied];
+        for (at, (stage, end)) in IN_LOG.into_iter().zip(ends).enumerate() {
+            let (waiting, later) = self.waiting[at..]
+                .split_first_mut()
+                .expect("it is in range");
+            let count = waiting.partition_point(|(last, _)| *last <= end);
+            let mut last_batch = None;
+            for (last, timer) in waiting.drain(..count) {
+                match timer {
+                    Timer::Batch(since) => {
+                        last_batch = Some(last);
+                        // A follower learns late what is committed.
+                        if leads || stage != Stage::Committed {
+                            passed.push((stage, Duration::from_nanos(now.saturating_sub(since))));
+                        }
+                    }
+                    Timer::Entry(stopwatch) => {
+                        stopwatch.enter(Some(IN_LOG[at + 1]), now);
+                        // The response ends the last stage.
+                        if stage == Stage::Flushed {
+                            later[0].push_back((last, Timer::Entry(stopwatch)));
+                        }
+                    }
+                }
             }
-            if let (Some((last, _)), Some(next)) = (batches.last(), self.waiting.get_mut(at + 1)) {
-                enter(next, *last, now);
+            if let (Some(last), Some(next)) = (last_batch, later.first_mut()) {
+                enter(next, last, now);
             }
         }
         passed
@@ -78,10 +119,11 @@ impl Stages {
 }
 
 /// Adds a batch that ends with `last`. If there are too many, it counts as a part of the one before it.
-fn enter(waiting: &mut VecDeque<(u64, u64)>, last: u64, now: u64) {
+fn enter(waiting: &mut VecDeque<(u64, Timer)>, last: u64, now: u64) {
     if waiting.len() < BATCHES_MAX {
-        waiting.push_back((last, now));
-    } else if let Some((end, _)) = waiting.back_mut() {
+        let at = waiting.partition_point(|(index, _)| *index <= last);
+        waiting.insert(at, (last, Timer::Batch(now)));
+    } else if let Some((end, Timer::Batch(_))) = waiting.back_mut() {
         *end = last;
     }
 }

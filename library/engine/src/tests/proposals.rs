@@ -4,6 +4,7 @@ use little_raft_core::message::Forward;
 use little_raft_core::{Refusal, prefix_of};
 
 use super::*;
+use crate::event::Stage;
 use crate::stopwatch::Stopwatch;
 
 const ELECTION: Duration = Duration::from_secs(1);
@@ -52,9 +53,17 @@ impl Follower {
         submission.stopwatch = Some(stopwatch.clone());
         self.step(EngineInput::Propose(submission));
         move || {
-            let times = stopwatch.times();
-            let times = [times.sent, times.appended, times.flushed, times.committed];
-            times.map(|time| time.map(|it| it.as_millis()))
+            let stages = stopwatch.stages();
+            [
+                None,
+                Some(Stage::Flushed),
+                Some(Stage::Committed),
+                Some(Stage::Applied),
+            ]
+            .map(|stage| {
+                let entered = stages.iter().find(|(it, _)| *it == stage);
+                entered.map(|(_, time)| time.as_millis())
+            })
         }
     }
 

@@ -9,4 +9,3 @@ pub(crate) mod proposals;
 pub(crate) mod questions;
 pub(crate) mod reads;
 pub(crate) mod submission;
-mod timed;

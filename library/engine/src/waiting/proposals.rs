@@ -24,10 +24,10 @@ use little_raft_core::{
 use crate::error::{ProposeError, UnknownCause};
 use crate::machine::applier::Waiting;
 use crate::recorded::RecordedRaft;
+use crate::stopwatch::Stopwatch;
 use crate::waiting::ended::EndedWaits;
 use crate::waiting::numbers::Numbers;
 use crate::waiting::submission::Submission;
-use crate::waiting::timed::TimedEntries;
 use crate::{RETRY, after};
 
 /// The commands that are not committed yet. `sent` and then `unsent` have them in the order of the calls.
@@ -45,7 +45,6 @@ pub struct Proposals<R> {
     retry_at: u64,
     /// When a no-op is sent, if the last attempt is not in this replica's log by then.
     noop_at: u64,
-    timed: TimedEntries,
 }
 
 struct Attempt<R> {
@@ -67,7 +66,6 @@ impl<R: Send + 'static> Proposals<R> {
             bytes_max,
             retry_at: 0,
             noop_at: 0,
-            timed: TimedEntries::default(),
         }
     }
 
@@ -105,7 +103,7 @@ impl<R: Send + 'static> Proposals<R> {
             let unknown = ProposeError::Unknown(UnknownCause::TimeLimit);
             submission.waiter.wait().set_timeout_error(unknown);
             if let Some(stopwatch) = &submission.stopwatch {
-                stopwatch.sent(now.monotonic);
+                stopwatch.enter(None, now.monotonic);
             }
             let payload = submission.payload.clone();
             let number = self.propose(
@@ -149,26 +147,19 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     /// Notes the index of an entry that is appended to this replica's log, if it is one of the attempts.
-    pub fn appended(&mut self, entry: &Entry) {
-        if let Ok(at) = self
+    /// Returns the stopwatch of that attempt, if it has one.
+    pub fn appended(&mut self, entry: &Entry) -> Option<&Stopwatch> {
+        let at = self
             .sent
-            .binary_search_by_key(&entry.proposal, |it| it.number)
-        {
-            let attempt = &mut self.sent[at];
-            // Another replica may have drawn the same prefix.
-            let Submission { kind, checksum, .. } = attempt.submission;
-            if (entry.position.term, entry.kind, entry.checksum) == (self.term, kind, checksum) {
-                attempt.index = Some(entry.position.index);
-                if let Some(stopwatch) = &attempt.submission.stopwatch {
-                    self.timed.add(entry.position, stopwatch.clone());
-                }
-            }
+            .binary_search_by_key(&entry.proposal, |it| it.number);
+        let attempt = &mut self.sent[at.ok()?];
+        // Another replica may have drawn the same prefix.
+        let Submission { kind, checksum, .. } = attempt.submission;
+        if (entry.position.term, entry.kind, entry.checksum) != (self.term, kind, checksum) {
+            return None;
         }
-    }
-
-    /// Tells the stopwatches of users how far their entries have come.
-    pub fn note_times(&mut self, now: Now, raft: &Raft) {
-        self.timed.look(now, raft);
+        attempt.index = Some(entry.position.index);
+        attempt.submission.stopwatch.as_ref()
     }
 
     /// The entries up to `last` are committed, and go to the applier. Returns the users who wait for them.

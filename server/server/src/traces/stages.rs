@@ -6,6 +6,7 @@ use little_raft::Replica;
 use little_raft::error::ProposeError;
 use little_raft::internals::Stopwatch;
 use little_raft::raw::RawStateMachine;
+use little_raft::status::Stage;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::{Span, Tracer};
 
@@ -43,22 +44,24 @@ struct Write {
 
 impl Drop for Write {
     fn drop(&mut self) {
-        let (times, now) = (self.stopwatch.times(), self.begun.1.elapsed());
-        let stages = [
-            ("queue", times.sent),
-            ("forward", times.appended),
-            ("flush here", times.flushed),
-            ("flush there", times.committed),
-            ("apply", self.is_applied.then_some(now)),
-        ];
-        let mut from = Duration::ZERO;
-        for (name, end) in stages {
-            // A leader forwards nothing.
-            if (name, end) != ("forward", Some(from)) {
-                self.add_span(name, from, end.unwrap_or(now), end.is_some());
-            }
-            let Some(end) = end else { return };
-            from = end;
+        let (stages, now) = (self.stopwatch.stages(), self.begun.1.elapsed());
+        for (at, &(stage, from)) in stages.iter().enumerate() {
+            let end = stages.get(at + 1).map(|(_, start)| *start);
+            let name = match stage {
+                Some(Stage::Queued) => "queue",
+                // A leader forwards nothing.
+                None if end == Some(from) => continue,
+                None => "forward",
+                Some(Stage::Flushed) => "flush here",
+                Some(Stage::Committed) => "flush there",
+                Some(Stage::Applied) => "apply",
+            };
+            self.add_span(
+                name,
+                from,
+                end.unwrap_or(now),
+                end.is_some() || self.is_applied,
+            );
         }
     }
 }
