@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use little_raft_core::{Entry, Now};
 
+use crate::APPLY_SLICE;
+
 /// The minimum length of a measurement, in nanoseconds. It is shorter than
-/// [`APPLY_SLICE`](crate::APPLY_SLICE), so that each full slice yields a sample.
+/// [`APPLY_SLICE`], so that each full slice yields a sample.
 const WINDOW: u64 = 75_000_000;
 /// The estimate is the median of this many samples, so that one slow command or a pause of the
 /// process does not affect it.
@@ -49,15 +51,16 @@ impl Backlog {
         (self.window_start, self.window_entries) = (now.monotonic, 0);
     }
 
-    /// Records that `entries` were applied, and that `remaining` committed entries are left.
-    pub(crate) fn applied(&mut self, now: Now, entries: u64, remaining: u64) {
+    /// Records that `entries` were applied, how many committed entries remain, and whether the
+    /// applier has run out of work.
+    pub(crate) fn applied(&mut self, now: Now, entries: u64, remaining: u64, is_idle: bool) {
         self.window_entries += entries;
         let elapsed = now.monotonic.saturating_sub(self.window_start);
-        if self.window_entries == 0 || (remaining > 0 && elapsed < WINDOW) {
+        if self.window_entries == 0 || (!is_idle && elapsed < WINDOW) {
             return;
         }
         let mut sample = elapsed / self.window_entries;
-        let is_saturated = remaining >= self.window_entries;
+        let is_saturated = elapsed >= WINDOW && remaining >= self.window_entries;
         if !is_saturated {
             sample = sample.min(self.time_per_entry);
         }
@@ -69,10 +72,15 @@ impl Backlog {
         self.start_window(now);
     }
 
-    /// Returns the worst-case wait of a request that follows the entries `applied + 1..=last`.
+    /// Returns the number of entries that take one [`APPLY_SLICE`], or `None` without an estimate.
+    pub(crate) fn entries_per_slice(&self) -> Option<u64> {
+        (APPLY_SLICE.as_nanos() as u64).checked_div(self.time_per_entry)
+    }
+
+    /// Estimates the wait of a request that follows the entries `applied + 1..=last`.
     ///
-    /// Entries from the current load count twice, because as many may join the request's batch
-    /// later, and a read is served only after that batch. The margin also absorbs changes in rate.
+    /// Entries from the current load count twice. Sustained overload keeps the backlog at the
+    /// limit, so without this margin every dip in the rate would make requests time out.
     pub(crate) fn wait(&self, applied: u64, last: u64) -> Duration {
         let all = last.saturating_sub(applied);
         let recent = last.saturating_sub(applied.max(self.catch_up_end));

@@ -23,7 +23,7 @@ use crate::error::Refused;
 use crate::event::explain;
 use crate::inputs::{EngineInput, TransferRequest};
 use crate::log_writer::LogWork;
-use crate::machine::applier::{Applied, ApplyWork, Batch};
+use crate::machine::applier::{Applied, ApplyWork, Batch, part_of};
 use crate::machine::digests::DigestCommand;
 use crate::machine::group_clock::GroupClock;
 use crate::observed::collector::EventCollector;
@@ -183,7 +183,7 @@ impl<M: RawStateMachine> Engine<M> {
         if let Some(base) = raft.install {
             self.install(base);
         }
-        self.apply(raft.apply);
+        self.apply_between_reads(raft.apply);
         if was_idle {
             self.backlog.start_window(now);
             self.restart_stall_timer(now);
@@ -223,6 +223,29 @@ impl<M: RawStateMachine> Engine<M> {
         });
     }
 
+    /// Gives a batch to the applier. A slow batch is split where reads wait for it, so that they
+    /// are not delayed by the entries after their index.
+    fn apply_between_reads(&mut self, apply: Apply) {
+        let (Some(last), Some(slice)) = (apply.last(), self.backlog.entries_per_slice()) else {
+            return self.apply(apply);
+        };
+        let mut first = 0;
+        while let Some(index) = self.reads.first_index() {
+            let end = index.max(self.applying + slice.max(1));
+            if end >= last {
+                break;
+            }
+            self.apply(part_of(&apply, first..=end));
+            let ready = self.reads.ready(end).map(ApplyWork::Read);
+            self.outputs.apply.extend(ready);
+            first = end + 1;
+        }
+        self.apply(match first {
+            0 => apply,
+            _ => part_of(&apply, first..=last),
+        });
+    }
+
     /// Gives committed entries to the applier, with those who wait for them.
     fn apply(&mut self, apply: Apply) {
         let Some(last) = apply.last() else { return };
@@ -238,7 +261,8 @@ impl<M: RawStateMachine> Engine<M> {
     fn applied(&mut self, now: Now, applied: Applied) {
         let entries = applied.index.saturating_sub(self.applied.index);
         let remaining = self.raft.committed().saturating_sub(applied.index);
-        self.backlog.applied(now, entries, remaining);
+        let is_idle = applied.index >= self.applying;
+        self.backlog.applied(now, entries, remaining, is_idle);
         self.applied = applied;
         self.restart_stall_timer(now);
         self.compaction.applied(applied.index, applied.bytes);

@@ -3,6 +3,7 @@
 use crate::raw::Kind;
 use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 
@@ -442,14 +443,7 @@ impl<M: RawStateMachine> Applier<M> {
             );
             return None;
         };
-        let apply = match apply {
-            Apply::Entries(runs) => {
-                let entries = runs.iter().flat_map(|run| run.iter());
-                let rest = entries.skip_while(|entry| entry.position.index < first);
-                Apply::Entries(vec![rest.cloned().collect()])
-            }
-            _ => Apply::Stored { first, last },
-        };
+        let apply = part_of(&apply, first..=last);
         Some(Batch { apply, waiters })
     }
 
@@ -644,6 +638,22 @@ impl<M: RawStateMachine> Applier<M> {
     fn refuse_snapshots(&mut self, cause: Arc<str>) {
         let asked = std::mem::take(&mut self.asked).into_iter();
         asked.for_each(|(_, answer)| answer.send(Err(ReadError::Snapshot(cause.clone()))));
+    }
+}
+
+/// Returns the entries of `apply` whose index is in `range`.
+pub(crate) fn part_of(apply: &Apply, range: RangeInclusive<u64>) -> Apply {
+    match apply {
+        Apply::Nothing => Apply::Nothing,
+        Apply::Entries(runs) => {
+            let entries = runs.iter().flat_map(|run| run.iter());
+            let part = entries.filter(|entry| range.contains(&entry.position.index));
+            Apply::Entries(vec![part.cloned().collect()])
+        }
+        Apply::Stored { first, last } => Apply::Stored {
+            first: *first.max(range.start()),
+            last: *last.min(range.end()),
+        },
     }
 }
 

@@ -39,6 +39,8 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
         proposals.extend(burst(cluster, node, factor));
         if step % 20 == 0 {
             reads.push(cluster.nodes[node].read());
+            // One read starts every 100 ms, and none waits much longer than half the timeout.
+            assert!(reads.iter().rev().skip(32).all(Pending::is_ready));
         }
         cluster.pass(COST);
         applied_in_time = cluster.nodes[node].applier.applied().index as usize;
@@ -75,7 +77,7 @@ fn cluster_overloaded_through_all_replicas_keeps_its_throughput() {
     overload(&mut Cluster::start().0, &[0, 1, 2], 5);
 }
 
-/// Returns a cluster whose idle leader has measured a slow state machine.
+/// Returns an idle cluster that has measured its slow state machines, and its leader.
 fn measured() -> (Cluster, usize) {
     let (mut cluster, leader, _) = Cluster::start();
     cluster.set_cost(COST);
@@ -87,7 +89,8 @@ fn measured() -> (Cluster, usize) {
 #[test]
 fn uncommitted_proposals_count_as_backlog() {
     let (mut cluster, leader) = measured();
-    let mut proposals = burst(&mut cluster, leader, 10 * CAPACITY);
+    let follower = (leader + 1) % 3;
+    let mut proposals = burst(&mut cluster, follower, 10 * CAPACITY);
     cluster.pass(TICK);
     let rejected = proposals.split_off(3 * CAPACITY);
     assert!(

@@ -79,6 +79,11 @@ impl<M: 'static> Reads<M> {
         self.confirmed.insert(at, (index, task));
     }
 
+    /// Returns the lowest index that a read waits for.
+    pub fn first_index(&self) -> Option<u64> {
+        self.confirmed.front().map(|(index, _)| *index)
+    }
+
     /// Takes out the reads whose index is at most `applying`, the last index that the applier was given.
     pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = Box<dyn ReadTask<M>>> {
         let count = self.confirmed.partition_point(|(it, _)| *it <= applying);
