@@ -86,7 +86,7 @@ impl Any {
             EntryKind::Session,
             EntryKind::Digest,
         ];
-        kinds[self.below(6) as usize]
+        kinds[self.below(kinds.len() as u64) as usize]
     }
 
     fn proposal(&mut self) -> Proposal {
