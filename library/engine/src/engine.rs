@@ -3,6 +3,7 @@
 mod leader_timers;
 mod setup;
 mod snapshots;
+mod stall;
 mod users;
 
 use std::mem;
@@ -14,13 +15,15 @@ use little_raft_core::{
 };
 
 use self::leader_timers::LeaderTimers;
+use self::stall::Stall;
 use crate::address_changes::AddressChanges;
+use crate::backlog::Backlog;
 use crate::config::EngineConfig;
 use crate::error::Refused;
 use crate::event::explain;
 use crate::inputs::{EngineInput, TransferRequest};
 use crate::log_writer::LogWork;
-use crate::machine::applier::{Applied, ApplyWork, Batch};
+use crate::machine::applier::{Applied, ApplyWork, Batch, part_of};
 use crate::machine::digests::DigestCommand;
 use crate::machine::group_clock::GroupClock;
 use crate::observed::collector::EventCollector;
@@ -64,6 +67,8 @@ pub struct Engine<M: RawStateMachine> {
     /// The last index that the applier was given, and its last report.
     applying: u64,
     applied: Applied,
+    backlog: Backlog,
+    stall: Stall,
     has_digests: bool,
 
     address_changes: AddressChanges,
@@ -140,12 +145,12 @@ impl<M: RawStateMachine> Engine<M> {
     pub fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
         let now = self.clock.tick(now);
         self.notice_leader(now);
+        self.report_stall(now);
         self.proposals
             .send(now, &mut self.raft, &mut self.outputs.ended);
         self.changes.send(now, &mut self.raft, &mut self.numbers);
         self.reads.send(now, &mut self.raft);
         self.pass_on_outputs(now);
-        self.proposals.note_times(now, &self.raft);
         self.changes.look(now, &self.raft, &mut self.outputs.ended);
         // Last, so that a wait whose outcome has just become known ends with that.
         self.expire(now);
@@ -168,13 +173,21 @@ impl<M: RawStateMachine> Engine<M> {
             self.proposal_refused(now, number, refusal);
         }
         // In this order: an entry is in the log before it is committed, and a snapshot comes before the entries behind it.
+        let was_idle = self.applying <= self.applied.index;
         if let Some(write) = raft.write {
-            self.write(write, raft.acknowledgement);
+            if let Some(last) = write.entries.last() {
+                self.backlog.appended(now, last);
+            }
+            self.write(now, write, raft.acknowledgement);
         }
         if let Some(base) = raft.install {
             self.install(base);
         }
-        self.apply(raft.apply);
+        self.apply_between_reads(raft.apply);
+        if was_idle {
+            self.backlog.start_window(now);
+            self.restart_stall_timer(now);
+        }
         for (ticket, index) in raft.reads {
             self.read_answered(ticket, index);
         }
@@ -192,14 +205,44 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Gives new entries to the log writer. Those of this replica's own proposals are among them.
-    fn write(&mut self, write: Write, acknowledgement: Option<Box<Message>>) {
+    fn write(&mut self, now: Now, write: Write, acknowledgement: Option<Box<Message>>) {
+        if let Some(first) = write.entries.first() {
+            self.events.stages.truncate(first.position.index);
+        }
         for entry in write.entries.iter() {
-            self.proposals.appended(entry);
+            if let Some(stopwatch) = self.proposals.appended(entry) {
+                self.events
+                    .stages
+                    .follow(now.monotonic, entry.position.index, stopwatch);
+            }
             self.changes.appended(entry);
         }
         self.outputs.write = Some(LogWork {
             write,
             acknowledgement,
+        });
+    }
+
+    /// Gives a batch to the applier. A slow batch is split where reads wait for it, so that they
+    /// are not delayed by the entries after their index.
+    fn apply_between_reads(&mut self, apply: Apply) {
+        let (Some(last), Some(slice)) = (apply.last(), self.backlog.entries_per_slice()) else {
+            return self.apply(apply);
+        };
+        let mut first = 0;
+        while let Some(index) = self.reads.first_index() {
+            let end = index.max(self.applying + slice.max(1));
+            if end >= last {
+                break;
+            }
+            self.apply(part_of(&apply, first..=end));
+            let ready = self.reads.ready(end).map(ApplyWork::Read);
+            self.outputs.apply.extend(ready);
+            first = end + 1;
+        }
+        self.apply(match first {
+            0 => apply,
+            _ => part_of(&apply, first..=last),
         });
     }
 
@@ -216,7 +259,12 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     fn applied(&mut self, now: Now, applied: Applied) {
+        let entries = applied.index.saturating_sub(self.applied.index);
+        let remaining = self.raft.committed().saturating_sub(applied.index);
+        let is_idle = applied.index >= self.applying;
+        self.backlog.applied(now, entries, remaining, is_idle);
         self.applied = applied;
+        self.restart_stall_timer(now);
         self.compaction.applied(applied.index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
         self.compaction.skipped = applied.skipped;
@@ -237,12 +285,19 @@ impl<M: RawStateMachine> Engine<M> {
             Body::AppendEntries(append) => Some(append.time),
             _ => None,
         };
+        let reply = match &message.body {
+            Body::AppendEntriesReply(reply) => Some(reply.clone()),
+            _ => None,
+        };
         self.events.look_at_message(now, &self.raft, &message);
         self.raft.step(now, Input::Message(message));
         // Only now is it known whether the sender leads.
         let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(time) = time.filter(|_| is_leaders) {
             self.clock.follow(time);
+        }
+        if let Some(reply) = reply.filter(|_| term == self.raft.term()) {
+            self.transfer_if_stalled(now, from, &reply);
         }
     }
 
@@ -272,6 +327,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.refused.take_if(|_| leader.is_some());
             let leads = leader == Some(self.raft.config().id);
             self.leader_timers = leads.then(|| self.start_leader_timers(now));
+            self.stall.last_transfer = now.monotonic;
             self.proposals.leader_changed();
             self.questions.repeat(now, &mut self.raft);
             self.end_transfers();
