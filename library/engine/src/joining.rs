@@ -2,29 +2,13 @@
 
 use std::time::Duration;
 
-use little_raft_core::{Change, ChangeError, Member, Membership};
+use little_raft_core::{ChangeError, Member};
 
 use crate::error::MembersError;
 use crate::identity::meaning;
-use crate::pending::Answer;
-use crate::waiting::changes::ChangeRequest;
 
 /// How long the group may take to accept a replica. The replica waits a little longer for the answer.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
-
-impl ChangeRequest {
-    /// The change that adds this replica. It ends when the replica is a member: only then does the replica start. A future
-    /// voter learns first, and votes once it has caught up.
-    pub fn to_join(newcomer: &Member, answer: Answer<Membership, MembersError>) -> Self {
-        Self {
-            changes: vec![Change::Add(newcomer.clone())],
-            expecting: None,
-            within: JOIN_TIMEOUT,
-            awaits_voters: false,
-            answer,
-        }
-    }
-}
 
 /// Whether the group has refused a newcomer only because it has a member with this id. An operator may have added that one
 /// for this very replica.

@@ -50,8 +50,8 @@ pub struct Builder<M> {
     members: Vec<Member>,
     /// The members belong to a group to join, which may have other initial members.
     joins: bool,
-    /// The address of the member that is asked to accept this replica.
-    join_at: Option<String>,
+    /// The addresses of members of the cluster to join.
+    join_at: Vec<String>,
     /// Where peers reach this replica, if it may be another address than the recorded one.
     address: Option<String>,
     bootstrap: BootstrapOptions,
@@ -66,7 +66,7 @@ pub struct Builder<M> {
     engine: EngineConfig,
     applier: ApplierConfig,
     storage: Option<Box<dyn Storage>>,
-    cluster: Option<Box<dyn Cluster>>,
+    cluster: Option<Arc<dyn Cluster>>,
     #[cfg(feature = "internals")]
     partition: Option<Partition>,
     listener: Option<Listener>,
@@ -84,7 +84,7 @@ impl<M: RawStateMachine> Builder<M> {
             id,
             members: Vec::new(),
             joins: false,
-            join_at: None,
+            join_at: Vec::new(),
             address: None,
             bootstrap: BootstrapOptions::default(),
             options: Options::default(),
@@ -120,52 +120,44 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Joins a running group instead of bootstrapping one. `member` is the `host:port` of any member, and
-    /// [`address`](Self::address) that of this replica. For the built-in cluster only.
+    /// Joins the running cluster that has members at `addresses`, instead of bootstrapping one.
     ///
-    /// At its first start, the replica asks that member to accept it. It learns first, and votes once it has caught up. If
-    /// [`change_members`](Replica::change_members) has added this id already, it takes that place. Later starts ask nobody: the
-    /// data directory has the group's members.
+    /// At its first start, the replica requests to be added as a learner, and becomes a voter once
+    /// it has caught up. If [`change_members`](Replica::change_members) has already added its id,
+    /// it takes that place. `start` tries these addresses and those of any other
+    /// [`members`](Self::members) until the [`join_timeout`](BootstrapOptions::join_timeout),
+    /// unless the cluster rejects the replica. Later starts find the members in the storage.
+    ///
+    /// The replica's own address comes from [`address`](Self::address), or else from its entry in
+    /// `members`. A custom transport must implement [`Cluster::request`]. See also
+    /// [`wait_to_be_added`](BootstrapOptions::wait_to_be_added).
     ///
     /// ```no_run
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # use little_raft::Replica;
     /// let fourth = Replica::builder(4)
-    ///     .join("10.0.0.1:7001")
+    ///     .join(["10.0.0.1:7001", "10.0.0.2:7001"])
     ///     .address("10.0.0.4:7001")
-    ///     .start(Counter::default())?;
+    ///     .start(Counter::default)?;
     /// # Ok(())
     /// # }
     /// ```
-    pub fn join(mut self, member: impl Into<String>) -> Self {
-        self.join_at = Some(member.into());
+    pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.joins = true;
+        self.join_at = addresses.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Where the other replicas reach this one, as `host:port`; default: where the group has recorded it. For the built-in
-    /// cluster only.
+    /// Sets the address at which the other replicas reach this one, a `host:port` for TCP. Defaults
+    /// to its address in the membership.
     ///
-    /// A replica may come back at another address. The others use it as soon as the replica answers there. The group records it
-    /// once the replica has not answered at the old one for ten election timeouts. The list given to
-    /// [`members`](Self::members) stays as it was.
+    /// With TCP, a replica may also restart at a new address. Its peers use that as soon as it
+    /// responds there, and the cluster records it once the old address has been silent for ten
+    /// election timeouts. Leave the list of initial [`members`](Self::members) unchanged.
     pub fn address(mut self, address: impl Into<String>) -> Self {
         self.address = Some(address.into());
         self
-    }
-
-    /// Joins a running group that somebody adds this replica to, with [`change_members`](Replica::change_members), before or
-    /// after it starts. These are the group's members as they are now, this replica among them, and where their peers reach
-    /// them.
-    ///
-    /// At its first start it asks them which cluster they are, unless [`cluster_id`](Self::cluster_id) says so.
-    pub fn join_once_added<I, A>(mut self, members: impl IntoIterator<Item = (I, A)>) -> Self
-    where
-        I: Into<ReplicaId>,
-        A: Into<String>,
-    {
-        self.joins = true;
-        self.members(members)
     }
 
     /// Keeps the log and the snapshots in this directory; default: `little-raft-<id>`. For the built-in storage only.
@@ -226,7 +218,7 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Talks through a cluster of your own.
     pub fn cluster(mut self, cluster: impl Cluster) -> Self {
-        self.cluster = Some(Box::new(cluster));
+        self.cluster = Some(Arc::new(cluster));
         self
     }
 
@@ -327,6 +319,10 @@ impl<M: RawStateMachine> Builder<M> {
             );
         }
         let has_hosts = self.cluster.is_none();
+        if let Some(healing) = &mut self.healing {
+            // `Cluster::start` needs exclusive access.
+            healing.cluster = None;
+        }
         #[cfg_attr(not(feature = "internals"), expect(unused_mut))]
         let mut cluster = self.take_cluster(&identity, is_recovered)?;
         #[cfg(feature = "internals")]
@@ -349,7 +345,6 @@ impl<M: RawStateMachine> Builder<M> {
         };
         let runtime = Runtime::start(begun, cluster, observer, piece_bytes, keepers)?;
         let replica = Replica::new(runtime, command_bytes_max, has_hosts);
-        #[cfg(feature = "net")]
         replica.answer_callers(crate::serving::answer);
         Ok(replica)
     }

@@ -1,6 +1,5 @@
 //! The errors of each operation.
 
-#[cfg(feature = "net")]
 pub use little_raft_engine::error::ClientError;
 pub use little_raft_engine::error::{
     Bound, ChangeError, DecodeError, EntryId, GroupLostEntries, MembersError, ProposeError,

@@ -29,13 +29,13 @@
 //! # }
 //! ```
 
-#[cfg(all(feature = "wal", feature = "net"))]
+#[cfg(feature = "wal")]
 mod fetch;
 pub(crate) mod keeper;
 pub(crate) mod mark;
-#[cfg(all(feature = "wal", feature = "net"))]
+#[cfg(feature = "wal")]
 mod peers;
-#[cfg(all(feature = "wal", feature = "net"))]
+#[cfg(feature = "wal")]
 mod repair;
 
 use std::fmt;
@@ -65,6 +65,8 @@ pub struct Healing {
     pub(crate) version: String,
     #[cfg(feature = "net")]
     pub(crate) tls: Option<Tls>,
+    /// The transport for requests to the other members. Without one, they are dialed over TCP.
+    pub(crate) cluster: Option<std::sync::Arc<dyn crate::transport::Cluster>>,
 }
 
 impl Healing {
@@ -80,6 +82,7 @@ impl Healing {
             version: String::new(),
             #[cfg(feature = "net")]
             tls: None,
+            cluster: None,
         }
     }
 
@@ -132,8 +135,8 @@ impl Healing {
     }
 }
 
-/// Without the built-in storage and network, a member that doesn't run can't ask the others.
-#[cfg(not(all(feature = "wal", feature = "net")))]
+/// Without the built-in storage, a member that doesn't run can't ask the others.
+#[cfg(not(feature = "wal"))]
 impl Healing {
     pub(crate) fn is_group_up(&self, _: &mark::Mark) -> bool {
         false

@@ -68,7 +68,6 @@ pub mod testing;
 
 mod builder;
 mod builtin;
-#[cfg(feature = "net")]
 mod client;
 mod clock;
 #[cfg(feature = "internals")]
@@ -82,7 +81,6 @@ mod random;
 mod recorder;
 mod replica;
 mod runtime;
-#[cfg(feature = "net")]
 mod serving;
 mod shared_status;
 mod skip_notes;
@@ -93,7 +91,6 @@ pub use little_raft_engine::pending::Pending;
 pub use little_raft_engine::{Context, StateMachine};
 
 pub use builder::Builder;
-#[cfg(feature = "net")]
 pub use client::Client;
 pub use replica::Replica;
 pub use transport::Cluster;

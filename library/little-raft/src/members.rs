@@ -202,6 +202,15 @@ impl MemberChange {
         self
     }
 
+    /// Returns the change for a join request. It completes once it is committed, because the new
+    /// replica only starts afterwards.
+    pub(crate) fn to_join(newcomer: Member) -> Self {
+        let change = Self::new().with(Change::Add(newcomer));
+        change
+            .within(little_raft_engine::JOIN_TIMEOUT)
+            .once_committed()
+    }
+
     /// Finds errors that no replica needs to be asked about. The built-in cluster knows members by `host:port`.
     pub(crate) fn check(&self, are_hosts: bool) -> Result<(), MembersError> {
         if self.changes.is_empty() {

@@ -113,7 +113,7 @@ impl Options {
 
 /// How a replica becomes a member at its first start. See
 /// [`Builder::bootstrap`](crate::Builder::bootstrap).
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct BootstrapOptions {
     /// Distinguishes clusters that have the same initial members. Use the same value on all
@@ -129,4 +129,27 @@ pub struct BootstrapOptions {
     /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). A replica
     /// refuses to join any other cluster.
     pub cluster_id: Option<u64>,
+    /// How long a [joining](crate::Builder::join) replica retries. Defaults to 30 s. Each address
+    /// is tried at least once, and a round of attempts that has begun is completed.
+    pub join_timeout: Duration,
+    /// Joins a running cluster without requesting to be added. Add the replica with
+    /// [`change_members`](crate::Replica::change_members), before or after it starts.
+    ///
+    /// At its first start, the replica only requests the cluster's id from the addresses in
+    /// [`join`](crate::Builder::join) and [`members`](crate::Builder::members). With
+    /// [`cluster_id`](Self::cluster_id), it sends no request at all.
+    pub wait_to_be_added: bool,
+}
+
+impl Default for BootstrapOptions {
+    fn default() -> Self {
+        Self {
+            token: String::new(),
+            witnesses: Vec::new(),
+            wait_for_all: false,
+            cluster_id: None,
+            join_timeout: Duration::from_secs(30),
+            wait_to_be_added: false,
+        }
+    }
 }

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-#[cfg(feature = "net")]
 use bytes::Bytes;
 use little_raft_core::{Member, Message, ReplicaId};
 
@@ -37,8 +37,8 @@ impl Partition {
     }
 
     /// Returns the same cluster behind this partition.
-    pub(crate) fn wrap(self, cluster: Box<dyn Cluster>) -> Box<dyn Cluster> {
-        Box::new(PartitionedCluster {
+    pub(crate) fn wrap(self, cluster: Arc<dyn Cluster>) -> Arc<dyn Cluster> {
+        Arc::new(PartitionedCluster {
             partition: self,
             cluster,
         })
@@ -48,28 +48,32 @@ impl Partition {
 /// A cluster whose outgoing messages pass a partition.
 struct PartitionedCluster {
     partition: Partition,
-    cluster: Box<dyn Cluster>,
+    cluster: Arc<dyn Cluster>,
 }
 
 impl Cluster for PartitionedCluster {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         let partition = self.partition.clone();
-        self.cluster
-            .start(Inbox::new(Arc::new(PartitionedInbox { partition, inbox })))
+        let inbox = Inbox::new(Arc::new(PartitionedInbox { partition, inbox }));
+        crate::transport::start(&mut self.cluster, inbox)
     }
 
-    fn send(&mut self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
         if !self.partition.is_cut_off() {
             self.cluster.send(to, message);
         }
     }
 
-    fn members_changed(&mut self, members: &[Member]) {
+    fn members_changed(&self, members: &[Member]) {
         self.cluster.members_changed(members);
     }
 
     fn max_message_bytes(&self) -> usize {
         self.cluster.max_message_bytes()
+    }
+
+    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
+        self.cluster.request(address, request, timeout)
     }
 }
 
@@ -101,17 +105,8 @@ impl Deliver for PartitionedInbox {
         }
     }
 
-    #[cfg(feature = "net")]
-    fn join(&self, newcomer: &Member) -> Result<(), String> {
-        match self.partition.is_cut_off() {
-            true => Err("this replica is cut off from its group".into()),
-            false => self.inbox.join(newcomer),
-        }
-    }
-
-    #[cfg(feature = "net")]
     fn call(&self, request: Bytes) -> Option<Bytes> {
-        self.inbox.call(request)
+        Some(self.inbox.respond(request))
     }
 
     fn tell(&self, event: &Event) {

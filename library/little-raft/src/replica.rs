@@ -471,7 +471,6 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Answers programs outside of the group from now on, as long as somebody holds this replica.
-    #[cfg(feature = "net")]
     pub(crate) fn answer_callers(
         &self,
         answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
@@ -483,7 +482,6 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// The size limit of an encoded command, in bytes.
-    #[cfg(feature = "net")]
     pub(crate) fn command_bytes_max(&self) -> usize {
         self.handle.command_bytes_max
     }

@@ -1,5 +1,7 @@
 //! A replica's answers to programs outside of its group.
 
+mod joining;
+
 use little_raft_engine::raw::Kind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +30,7 @@ pub(crate) fn answer<M: RawStateMachine>(
         Ok((time, request)) if !M::Kind::IS_WITNESS => serve(replica, request, time)?,
         Ok((_, Request::Addresses)) => Ok(addresses(&replica()?)),
         Ok((_, Request::About)) => Ok(about(&replica()?)),
+        Ok((_, Request::Join(newcomer))) => joining::add(replica, newcomer)?,
         Ok(_) => Err(Failure::NotNow("it is a witness; ask another one".into())),
         Err(error) => Err(Failure::Refused(format!("it can't read this: {error}"))),
     };
@@ -67,7 +70,7 @@ fn serve<M: RawStateMachine>(
                     true => Err(Failure::NoReply(
                         "its response is too large to be sent".into(),
                     )),
-                    false => Ok((done.index, response).to_bytes()),
+                    false => Ok(response),
                 }
             })
         }
@@ -109,6 +112,7 @@ fn serve<M: RawStateMachine>(
             changed.map_err(|error| Failure::NotNow(error.to_string()))
         }
         Request::About => Ok(about(&replica()?)),
+        Request::Join(newcomer) => joining::add(replica, newcomer)?,
         Request::Piece { id, index_min, .. } => {
             let runtime = replica()?.runtime().clone();
             piece(&runtime, id, index_min, time).map_err(|text| Failure::Refused(text.into()))

@@ -1,55 +1,107 @@
-//! How replicas exchange messages: the trait, and what a replica hands to it.
+//! The transport between replicas: the trait, and the handle through which it reaches a replica.
 
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Member, ReplicaId};
-
+use little_raft_core::{Member, Message, ReplicaId};
 use little_raft_engine::error::Refused;
 use little_raft_engine::event::Event;
 
-use little_raft_core::Message;
-
-/// How replicas exchange messages. TCP is built in; implement this for anything else.
+/// The transport between replicas. TCP is built in; implement this trait for anything else.
 ///
-/// The library asks for little: messages may be lost, repeated, delayed and reordered. They must not be altered
-/// (checksum them), and none may be larger than [`max_message_bytes`](Self::max_message_bytes).
+/// Messages may be lost, duplicated, delayed and reordered, but must not be altered, so checksum
+/// them. [`testing::cluster`](crate::testing::cluster) checks an implementation.
 ///
-/// Dropping it ends it: nothing may be delivered afterwards, and threads of its own must be gone.
-pub trait Cluster: Send + 'static {
-    /// Called once, before anything is sent. What arrives goes to `inbox.deliver`, from any thread.
+/// When it is dropped, the transport must stop delivering and end its threads.
+pub trait Cluster: Send + Sync + 'static {
+    /// Starts passing incoming messages to [`Inbox::deliver`] and incoming requests to
+    /// [`Inbox::respond`]. It is called once, before the first message is sent.
     ///
     /// # Errors
-    /// An error keeps the replica from starting.
+    /// An error prevents the replica from starting.
     fn start(&mut self, inbox: Inbox) -> io::Result<()>;
 
-    /// Sends a message to a replica. It must not block, and may drop the message ([`Inbox::unreachable`] then speeds up
-    /// recovery). [`Message::class`] says which messages may overtake others.
-    fn send(&mut self, to: ReplicaId, message: Box<Message>);
+    /// Sends a message to a replica. Several threads may call it concurrently.
+    ///
+    /// It must not block, and may drop the message, in which case [`Inbox::unreachable`] speeds up
+    /// retransmission. [`Message::class`] indicates which messages may overtake others.
+    fn send(&self, to: ReplicaId, message: Box<Message>);
 
-    /// Reports that the group's members have changed; `members` is the whole list. A member that left may still have to be
-    /// sent that it did: keep its address until another member needs it.
-    fn members_changed(&mut self, members: &[Member]) {
+    /// Receives the complete list of members whenever it changes. Keep the address of a removed
+    /// member until another member needs it, because it may still be notified of its removal.
+    fn members_changed(&self, members: &[Member]) {
         let _ = members;
     }
 
-    /// No message larger than this (as encoded) is sent; proposals that don't fit are refused.
+    /// Returns the size limit of an encoded message or request. Larger proposals are rejected.
     fn max_message_bytes(&self) -> usize;
+
+    /// Sends a request to the replica at `address`, and blocks until it has the bytes that
+    /// [`Inbox::respond`] returned there.
+    ///
+    /// This method is optional. [`Builder::join`](crate::Builder::join), [`Client`](crate::Client)
+    /// and the repair of corrupt data need it. It must work before and without
+    /// [`start`](Self::start), and on several threads concurrently. It must deliver the request at
+    /// most once, and give up after `timeout` without progress. The library retries.
+    ///
+    /// # Errors
+    /// Two kinds of error mean that the request was **definitely not delivered**:
+    ///
+    /// - [`ConnectionRefused`](io::ErrorKind::ConnectionRefused): the replica is unreachable. Use
+    ///   it for any failure before the request is sent, and never afterwards.
+    /// - [`Unsupported`](io::ErrorKind::Unsupported): the transport has no requests, which is the
+    ///   default.
+    ///
+    /// After any other kind, the library assumes that the request may have been executed.
+    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
+        let _ = (address, request, timeout);
+        let text = "the transport does not implement `Cluster::request`";
+        Err(io::Error::new(io::ErrorKind::Unsupported, text))
+    }
 }
 
-/// Takes in what arrives for a replica, from any thread and without blocking. Cheap to clone.
+impl fmt::Debug for dyn Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Cluster")
+    }
+}
+
+/// Starts a transport that may have been shared for requests until now.
+///
+/// # Panics
+/// If it is still shared.
+pub(crate) fn start(cluster: &mut Arc<dyn Cluster>, inbox: Inbox) -> io::Result<()> {
+    let cluster = Arc::get_mut(cluster).expect("a transport is not shared while it starts");
+    cluster.start(inbox)
+}
+
+/// The handle through which a [`Cluster`] passes incoming traffic to its replica, from any thread.
+/// It is cheap to clone.
 #[derive(Clone)]
 pub struct Inbox {
     target: Arc<dyn Deliver>,
 }
 
 impl Inbox {
-    /// A message arrived. It is judged by the replica: anything may be delivered, repeatedly and in any order.
-    /// Dropped when the replica's queue is full or the replica has stopped.
+    /// Passes a message to the replica, without blocking. The message is dropped if the replica's
+    /// queue is full or the replica has stopped.
     pub fn deliver(&self, message: impl Into<Box<Message>>) {
         self.target.message(message.into());
+    }
+
+    /// Executes a request from [`Cluster::request`], and returns the response, which may be empty.
+    /// Failures are encoded in the response.
+    ///
+    /// It blocks until the request has completed, which may take seconds and needs messages to
+    /// flow, so never call it on a thread that also [delivers](Self::deliver) them. Limit the
+    /// number of concurrent calls. A request can change the state and the membership, so accept
+    /// requests only from trusted senders.
+    #[must_use = "the sender is waiting for the response"]
+    pub fn respond(&self, request: Bytes) -> Bytes {
+        self.target.call(request).unwrap_or_default()
     }
 
     /// Reports that recent messages to `peer` may be lost.
@@ -63,35 +115,14 @@ impl Inbox {
         self.target.refused(Refused { by, reason });
     }
 
-    /// Tells the replica's [observer](crate::Builder::observer) that so many bytes leave for a replica. A cluster may leave that out.
-    pub fn sent(&self, to: ReplicaId, bytes: usize) {
-        self.tell(&Event::Sent(to, bytes));
-    }
-
-    /// Tells the observer that so many bytes have come from a replica. A cluster may leave that out.
-    pub fn received(&self, from: ReplicaId, bytes: usize) {
-        self.tell(&Event::Received(from, bytes));
-    }
-
     /// Reports that a replica was reached at this address. The group records it if the replica has moved.
     #[cfg(feature = "net")]
     pub(crate) fn found(&self, id: ReplicaId, address: &str) {
         self.target.found(id, address);
     }
 
-    /// Lets a new replica into the group. Blocks until it is a member. The error is for the new replica's operator.
-    #[cfg(feature = "net")]
-    pub(crate) fn join(&self, newcomer: &Member) -> Result<(), String> {
-        self.target.join(newcomer)
-    }
-
-    /// Answers a program outside of the group. Blocks until then. `None` ends its connection.
-    #[cfg(feature = "net")]
-    pub(crate) fn call(&self, request: Bytes) -> Option<Bytes> {
-        self.target.call(request)
-    }
-
     /// Tells the observer of an event.
+    #[cfg(any(feature = "net", feature = "internals"))]
     pub(crate) fn tell(&self, event: &Event) {
         self.target.tell(event);
     }
@@ -119,9 +150,7 @@ pub(crate) trait Deliver: Send + Sync {
     fn found(&self, id: ReplicaId, address: &str) {
         let _ = (id, address);
     }
-    fn join(&self, newcomer: &Member) -> Result<(), String> {
-        Err(format!("nobody lets replica {} in here", newcomer.id))
-    }
+    /// Executes a request. `None` means that the replica is not running and has not executed it.
     fn call(&self, request: Bytes) -> Option<Bytes> {
         let _ = request;
         None

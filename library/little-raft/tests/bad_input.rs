@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use common::{BOUND, Bound, Dir, Journal, members, outcome, stop, timing, until};
-use little_raft::cluster::MemberChange;
+use little_raft::cluster::{MemberChange, Witness};
 use little_raft::config::Tls;
 use little_raft::request::{Once, ProposeOptions};
 use little_raft::{Builder, Client, Replica};
@@ -36,7 +36,10 @@ fn mistakes_are_explained_and_change_nothing() {
         let started = builder.start(Journal::default).map(drop);
         started.expect_err("it is a mistake").to_string()
     };
-    let join = |id: u64, at: &str| builder(id, &other).join(at).address(&fourth);
+    let join = |id: u64, at: &str| {
+        let builder = builder(id, &other).join([at]).address(&fourth);
+        builder.bootstrap(|it| it.join_timeout = Duration::ZERO)
+    };
 
     let group = [1, 2, 3].map(|id| {
         let initial_member = builder(id, &dir).members(initial_members.clone());
@@ -48,9 +51,9 @@ fn mistakes_are_explained_and_change_nothing() {
         bound.all(|it| it).then_some(())
     });
     let version = group[0].status().members_version;
-    let client = Client::new([first.as_str()]);
+    let client = Client::<Witness>::new([first.as_str()]);
     let change = |change: MemberChange| {
-        let changed = client.change_members(change);
+        let changed = outcome(client.change_members(change));
         changed.expect_err("it is a mistake").to_string()
     };
     let unknown_session = Once {
@@ -77,7 +80,7 @@ fn mistakes_are_explained_and_change_nothing() {
         ),
         (
             "gives no address of its own",
-            &|| error(builder(4, &other).join(first)),
+            &|| error(builder(4, &other).join([first])),
             "give its own host:port",
         ),
         (
@@ -211,8 +214,12 @@ fn without_certificate() -> String {
     let replica = replica.data_dir(dir.0.join("1")).start(Journal::default);
     let replica = replica.expect("it starts");
     outcome(replica.read(|_| ())).expect("it leads");
-    let client = Client::new([members[0].1.as_str()]);
-    let asked = client.propose("x", Duration::from_millis(100));
+    let client = Client::<Journal>::new([members[0].1.as_str()]);
+    let asked = outcome(
+        client
+            .timeout(Duration::from_millis(100))
+            .propose("x".into()),
+    );
     let commands = outcome(replica.read(|journal| journal.commands.len()));
     assert_eq!(commands, Ok(0));
     stop([replica]);

@@ -23,7 +23,8 @@ fn voters(membership: &Membership) -> Vec<u64> {
 fn joining(group: &Group, id: u64) -> Replica<Journal> {
     let cluster = group.at(group.leader()).status().cluster_id;
     let builder = Replica::builder(id)
-        .join_once_added([(id, "")])
+        .members([(id, "")])
+        .bootstrap(|it| it.wait_to_be_added = true)
         .bootstrap(|it| it.cluster_id = Some(cluster));
     let builder = builder.storage(MemoryStorage::new()).timing(timing());
     let builder = builder.cluster(group.hub.link(id));

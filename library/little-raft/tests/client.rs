@@ -74,14 +74,14 @@ impl Group {
 #[test]
 fn commands_from_outside_count_once_while_leaders_die() {
     let mut group = Group::new("outside", 3);
-    let client = Client::new([group.address(1)]);
-    client.propose("first", BOUND).expect("it is applied");
+    let client = Client::<Journal>::new([group.address(1)]);
+    outcome(client.propose("first".into())).expect("it is applied");
     thread::scope(|scope| {
         for thread in 0..4 {
             let client = &client;
             scope.spawn(move || {
                 for number in 0..100 {
-                    let done = client.propose(format!("{thread}: {number}"), BOUND);
+                    let done = outcome(client.propose(format!("{thread}: {number}").into()));
                     done.expect("it is applied");
                 }
             });
@@ -116,9 +116,9 @@ fn a_command_whose_outcome_was_lost_is_not_applied_again() {
     let first = first
         .start(common::prepared(machine))
         .expect("it starts again");
-    let client = Client::new([group.address(1)]);
-    let done = client.propose("stuck", BOUND);
-    assert_eq!(done.expect("another one knows").response, "1");
+    let client = Client::<Journal>::new([group.address(1)]);
+    let done = outcome(client.propose("stuck".into()));
+    assert_eq!(done.expect("another one knows"), 1);
     let commands = group.running().next().expect("two run");
     let commands = outcome(commands.read(|journal| journal.commands.clone()));
     assert_eq!(commands.expect("it is read"), ["stuck"]);
@@ -133,17 +133,17 @@ fn the_leader_answers_questions_from_outside() {
         group.leader(),
         group.running().next().map(|it| it.status().term),
     );
-    let client = Client::new([group.address(leader)]);
-    let answer = client.ask("who leads", BOUND).expect("it answers");
+    let client = Client::<Journal>::new([group.address(leader)]);
+    let answer = outcome(client.ask_leader("who leads")).expect("it answers");
     let expected = format!("{leader} asks who leads in term {}", term.expect("all run"));
     assert_eq!(answer, expected);
-    let too_long = client.ask(vec![0; (16 << 10) + 1], BOUND);
+    let too_long = outcome(client.ask_leader(vec![0; (16 << 10) + 1]));
     assert!(
         matches!(too_long, Err(ClientError::Refused(_))),
         "{too_long:?}"
     );
     group.stop(leader);
-    client.ask("who leads", BOUND).expect("another one answers");
+    outcome(client.ask_leader("who leads")).expect("another one answers");
 }
 
 #[test]
@@ -152,37 +152,34 @@ fn members_change_from_outside_while_leaders_die() {
     let new = members(4).pop().expect("one more").1;
     let lost = 1 + group.leader() % 3;
     group.stop(lost);
-    let client = Client::new(group.members.iter().map(|(_, address)| address.as_str()));
+    let client = Client::<Journal>::new(group.members.iter().map(|(_, address)| address.as_str()));
 
     let joins = group
         .builder(4)
-        .join_once_added((group.members.iter().cloned()).chain([(4, new.clone())]));
+        .members((group.members.iter().cloned()).chain([(4, new.clone())]))
+        .bootstrap(|it| it.wait_to_be_added = true);
     let joined = joins.start(Journal::default).expect("it starts");
-    thread::scope(|scope| {
-        let change = MemberChange::new().replace(lost, 4, &new).within(BOUND);
-        let changed = scope.spawn(|| client.change_members(change));
-        let leader = group.leader();
-        group.stop(leader);
-        group.restart(leader);
-        let members = changed.join().expect("no panic").expect("it is replaced");
-        assert!(members.is_voter(joined.id()) && members.member(ReplicaId(lost)).is_none());
-    });
+    let change = MemberChange::new().replace(lost, 4, &new).within(BOUND);
+    let changed = client.change_members(change);
+    let leader = group.leader();
+    group.stop(leader);
+    group.restart(leader);
+    let members = outcome(changed).expect("it is replaced");
+    assert!(members.is_voter(joined.id()) && members.member(ReplicaId(lost)).is_none());
     // It is no member any more. That is no success: a wrong number would look the same.
-    let again = client.change_members(MemberChange::new().remove(lost));
+    let again = outcome(client.change_members(MemberChange::new().remove(lost)));
     let text = again.expect_err("it has left").to_string();
     assert!(
         text.contains(&format!("replica {lost} is no member")),
         "{text}"
     );
     let outdated = MemberChange::new().remove(4).expecting(1);
-    let text = client
-        .change_members(outdated)
+    let text = outcome(client.change_members(outdated))
         .expect_err("it is")
         .to_string();
     assert!(text.contains("not at 1"), "{text}");
     assert!(
-        client
-            .members(BOUND)
+        outcome(client.members())
             .expect("it is told")
             .is_voter(joined.id())
     );
@@ -192,13 +189,14 @@ fn members_change_from_outside_while_leaders_die() {
 #[test]
 fn who_reaches_no_majority_hears_why_in_time() {
     let soon = Duration::from_millis(300);
-    let nobody = Client::new(["127.0.0.1:1"]).propose("x", soon);
+    let nobody = Client::<Journal>::new(["127.0.0.1:1"]).timeout(soon);
+    let nobody = outcome(nobody.propose("x".into()));
     let text = nobody.expect_err("nobody listens").to_string();
     assert!(text.contains("127.0.0.1:1: "), "{text}");
 
     let mut group = Group::new("no-majority", 3);
-    let client = Client::new([group.address(1)]);
-    client.propose("x", BOUND).expect("it is applied");
+    let client = Client::<Journal>::new([group.address(1)]);
+    outcome(client.propose("x".into())).expect("it is applied");
     group.stop(2);
     group.stop(3);
     until("it steps down", || {
@@ -207,9 +205,10 @@ fn who_reaches_no_majority_hears_why_in_time() {
             .all(|it| it.status().leader.is_none())
             .then_some(())
     });
-    let lost = client.propose("y", soon);
+    let client = client.timeout(soon);
+    let lost = outcome(client.propose("y".into()));
     assert!(matches!(lost, Err(ClientError::Unavailable(_))), "{lost:?}");
-    let asked = client.ask("who leads", soon);
+    let asked = outcome(client.ask_leader("who leads"));
     assert!(
         matches!(asked, Err(ClientError::Unavailable(_))),
         "{asked:?}"
@@ -238,7 +237,7 @@ fn a_witness_sends_clients_on() {
         .bootstrap(|it| it.witnesses = vec![3.into()])
         .timing(timing());
     let _witness = third.start_witness().expect("it starts");
-    let client = Client::new([members[2].1.as_str()]);
-    let counted = client.propose("x", BOUND).expect("another one does it");
-    assert_eq!(counted.response, "1");
+    let client = Client::<Journal>::new([members[2].1.as_str()]);
+    let counted = outcome(client.propose("x".into())).expect("another one does it");
+    assert_eq!(counted, 1);
 }

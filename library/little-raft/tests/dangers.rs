@@ -448,7 +448,7 @@ impl Cluster for Reentrant {
         Ok(())
     }
 
-    fn send(&mut self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
         let inbox = self.inbox.as_ref().expect("it was started");
         inbox.unreachable(to);
         inbox.deliver(message);
@@ -506,7 +506,7 @@ impl Cluster for Panicking {
         Ok(())
     }
 
-    fn send(&mut self, _: ReplicaId, message: Box<Message>) {
+    fn send(&self, _: ReplicaId, message: Box<Message>) {
         assert!(!self.armed.load(Ordering::SeqCst), "told to");
         let _ = self.sent.send(message);
     }
@@ -567,7 +567,7 @@ impl Cluster for Recording {
         self.link.start(inbox)
     }
 
-    fn send(&mut self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
         if let Body::AppendEntries(append) = &message.body {
             let mut numbers = self.numbers.lock().expect("no panic");
             numbers.entry(to).or_default().push(append.stamp.number);

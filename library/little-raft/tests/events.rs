@@ -208,7 +208,8 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
         (told.iter().filter(taken).count() > 1).then_some(())
     });
     let second = builder(2)
-        .join_once_added([(2, "two")])
+        .members([(2, "two")])
+        .bootstrap(|it| it.wait_to_be_added = true)
         .bootstrap(|it| it.cluster_id = Some(first.status().cluster_id))
         .start(Journal::default)
         .expect("it starts");

@@ -303,7 +303,7 @@ fn the_only_initial_member_does_not_begin_its_group_again() {
     let join = |group: &Group, id: u64| {
         let builder = group
             .builder(id)
-            .join(&all[0].1)
+            .join([&all[0].1])
             .address(&all[id as usize - 1].1);
         Some(builder.start(Journal::default).expect("it joins"))
     };

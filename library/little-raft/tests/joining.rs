@@ -21,7 +21,7 @@ fn bootstrap(id: u64, initial_members: &Members, dir: &Dir) -> Replica<Journal> 
 }
 
 fn join(id: u64, address: &str, at: &str, dir: &Dir) -> Result<Replica<Journal>, StartError> {
-    let newcomer = builder(id, dir).join(at).address(address);
+    let newcomer = builder(id, dir).join([at]).address(address);
     newcomer.start(Journal::default)
 }
 

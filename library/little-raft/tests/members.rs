@@ -22,7 +22,9 @@ fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal>
 }
 
 fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    let builder = Replica::builder(id).join_once_added(members.to_vec());
+    let builder = Replica::builder(id)
+        .members(members.to_vec())
+        .bootstrap(|it| it.wait_to_be_added = true);
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
     builder.start(Journal::default).expect("it starts")
 }

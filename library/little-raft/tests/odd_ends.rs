@@ -67,7 +67,7 @@ impl Cluster for Unstartable {
     fn start(&mut self, _: Inbox) -> io::Result<()> {
         panic!("told to")
     }
-    fn send(&mut self, _: ReplicaId, _: Box<Message>) {}
+    fn send(&self, _: ReplicaId, _: Box<Message>) {}
     fn max_message_bytes(&self) -> usize {
         1 << 20
     }

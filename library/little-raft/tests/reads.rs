@@ -200,7 +200,7 @@ impl Cluster for Starving {
         self.link.start(inbox)
     }
 
-    fn send(&mut self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
         let is_lost =
             matches!(&message.body, Body::AppendEntries(append) if !append.entries.is_empty());
         if to.0 != self.starved.load(Ordering::SeqCst) || !is_lost {

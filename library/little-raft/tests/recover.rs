@@ -170,7 +170,9 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
             fs::remove_dir_all(dir(&at, 2)).expect("it is there");
             known.push(old[1].clone());
         }
-        let builder = Replica::<Journal>::builder(id).join_once_added(known.clone());
+        let builder = Replica::<Journal>::builder(id)
+            .members(known.clone())
+            .bootstrap(|it| it.wait_to_be_added = true);
         let builder = builder.data_dir(dir(&at, id)).timing(timing());
         joined.push(builder.start(Journal::default).expect("it starts"));
         let address = everybody[id as usize - 1].1.clone();
@@ -187,7 +189,9 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
 
     // The members keep their state after a restart with the same settings.
     let first = journal(1, old, &at);
-    let builder = Replica::<Journal>::builder(4).join_once_added(known);
+    let builder = Replica::<Journal>::builder(4)
+        .members(known)
+        .bootstrap(|it| it.wait_to_be_added = true);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
     let fourth = builder.start(Journal::default).expect("it starts");
     assert_eq!(commands(&fourth), acknowledged);
@@ -371,7 +375,9 @@ fn what_cant_be_recovered_is_named_with_the_reason() {
     let said = refusal(&dir(&at, 1));
     assert!(said.contains("is the only voter of its group"), "{said}");
 
-    let builder = Replica::<Journal>::builder(2).join_once_added(everybody[..2].to_vec());
+    let builder = Replica::<Journal>::builder(2)
+        .members(everybody[..2].to_vec())
+        .bootstrap(|it| it.wait_to_be_added = true);
     let builder = builder
         .data_dir(dir(&at, 2))
         .bootstrap(|it| it.cluster_id = Some(77));

@@ -85,7 +85,9 @@ fn p59_a_restored_group_begins_with_the_state_and_so_does_who_joins() {
     assert_eq!(group[2].status().cluster_id, restored[0].1);
 
     // The log starts after the restored state, so a new member must receive a snapshot.
-    let builder = Replica::<Counter>::builder(4).join_once_added(everybody.clone());
+    let builder = Replica::<Counter>::builder(4)
+        .members(everybody.clone())
+        .bootstrap(|it| it.wait_to_be_added = true);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
     let disk = Disk::default();
     let fourth = builder

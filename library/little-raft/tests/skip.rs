@@ -147,7 +147,10 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
     let three = group.start(3);
     assert_eq!(commands(&three), ["before", "after"]);
     let members = (1..=4).map(|id: u64| (id, format!("place {id}")));
-    let four = group.builder(4).join_once_added(members);
+    let four = group
+        .builder(4)
+        .members(members)
+        .bootstrap(|it| it.wait_to_be_added = true);
     let four = four
         .bootstrap(|it| it.cluster_id = Some(one.status().cluster_id))
         .start(Journal::default);
@@ -331,7 +334,8 @@ fn skipped_command_leaves_no_partial_effect() {
     let empty = Disk::default();
     let joins = group
         .builder(2)
-        .join_once_added([(1, "place 1"), (2, "place 2")]);
+        .members([(1, "place 1"), (2, "place 2")])
+        .bootstrap(|it| it.wait_to_be_added = true);
     let two = start(
         joins.bootstrap(|it| it.cluster_id = Some(replica.status().cluster_id)),
         &empty,

@@ -28,7 +28,7 @@ fn the_parts_of_the_library_keep_their_promises() {
     let dir = Dir::new("storage-suite");
     testing::storage(|| WalStorage::new(&dir.0)).expect("in files");
     let hub = MemoryCluster::new();
-    testing::cluster(|id| hub.link(id)).expect("in memory");
+    testing::cluster(["one", "two"], |id| hub.link(id)).expect("in memory");
     let ports = [1, 2].map(|id| {
         let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
         (ReplicaId(id), free.expect("a free port").to_string())
@@ -44,7 +44,7 @@ fn the_parts_of_the_library_keep_their_promises() {
         };
         TcpCluster::bind(&addresses[&id], &identity, addresses.clone()).expect("it is free")
     };
-    testing::cluster(tcp).expect("over TCP");
+    testing::cluster([1, 2].map(|id| addresses[&ReplicaId(id)].as_str()), tcp).expect("over TCP");
     let commands: Vec<Bytes> = (0..50).map(|it| format!("command {it}").into()).collect();
     testing::state_machine(Journal::default, &commands).expect("the tests' own machine");
 }
@@ -112,7 +112,7 @@ impl Cluster for Alters {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         self.0.start(inbox)
     }
-    fn send(&mut self, to: ReplicaId, mut message: Box<Message>) {
+    fn send(&self, to: ReplicaId, mut message: Box<Message>) {
         message.term += 1;
         self.0.send(to, message);
     }
@@ -124,7 +124,7 @@ impl Cluster for Alters {
 #[test]
 fn a_cluster_that_alters_messages_is_found() {
     let hub = MemoryCluster::new();
-    let checked = testing::cluster(|id| Alters(Box::new(hub.link(id))));
+    let checked = testing::cluster(["one", "two"], |id| Alters(Box::new(hub.link(id))));
     is_found(checked, "arrive as they were sent", "another content");
 }
 

@@ -201,7 +201,9 @@ fn a_witness_supplies_what_only_it_has_left() {
 }
 
 fn joiner<M: RawStateMachine>(id: u64, group: &Group) -> Builder<M> {
-    let joiner = Replica::builder(id).join_once_added((1..=4).map(|id| (id, "")));
+    let joiner = Replica::builder(id)
+        .members((1..=4).map(|id| (id, "")))
+        .bootstrap(|it| it.wait_to_be_added = true);
     let joiner = joiner
         .bootstrap(|it| it.cluster_id = Some(group.at(1).status().cluster_id))
         .timing(timing());
@@ -311,7 +313,8 @@ fn a_member_stays_what_it_was_when_it_joined() {
     outcome(witness(&members, &dir.0).stop()).expect("nothing has failed");
     let at = |id: u64| {
         Replica::builder(id)
-            .join_once_added(members.to_vec())
+            .members(members.to_vec())
+            .bootstrap(|it| it.wait_to_be_added = true)
             .data_dir(dir.0.join(id.to_string()))
     };
     let error = at(3)
@@ -322,7 +325,9 @@ fn a_member_stays_what_it_was_when_it_joined() {
         matches!(error, StartError::IsWitness { id: ReplicaId(3) }),
         "{error}"
     );
-    let builder = Replica::builder(1).join_once_added(members.to_vec());
+    let builder = Replica::builder(1)
+        .members(members.to_vec())
+        .bootstrap(|it| it.wait_to_be_added = true);
     let error = builder.data_dir(dir.0.join("1")).start_witness().map(drop);
     let error = error.expect_err("it is none");
     assert!(
@@ -360,7 +365,9 @@ fn who_joins_as_something_else_than_it_is_stops() {
 fn a_witness_starts_with_a_membership_of_a_former_replica() {
     let dir = Dir::new("former-replica");
     let builder = || {
-        let builder = Replica::builder(WITNESS).join_once_added((1..=3).map(|id| (id, "")));
+        let builder = Replica::builder(WITNESS)
+            .members((1..=3).map(|id| (id, "")))
+            .bootstrap(|it| it.wait_to_be_added = true);
         let builder = builder
             .bootstrap(|it| it.cluster_id = Some(7))
             .data_dir(&dir.0);

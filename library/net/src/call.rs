@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::ReplicaId;
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 
 use crate::dial::set_socket_options;
 use crate::frame::{self, End, Frames};
 use crate::hello::{Answer, Greeting, HEAD_BYTES, Purpose, answer_head, check_body};
 use crate::tls::Session;
-use crate::{Hello, JoinError, Options, Tls};
+use crate::{Hello, Options, Tls};
 
 /// The connection of a program outside of the group to a replica.
 pub struct Caller {
@@ -24,11 +26,21 @@ impl Caller {
     ///
     /// # Errors
     /// If nobody answers within `timeout`, or the replica refuses the connection.
-    pub fn dial(address: &str, timeout: Duration, tls: Option<&Tls>) -> Result<Self, JoinError> {
-        let greeting = Greeting::of_unknown_peer(ReplicaId(0), Purpose::Call, "");
+    pub fn dial(address: &str, timeout: Duration, tls: Option<&Tls>) -> io::Result<Self> {
+        let greeting = Greeting::of_unknown_peer(ReplicaId(0), Purpose::Call);
         let (_, dialed) = Dialed::greet(&greeting, address, timeout, tls)?;
         let frames = Frames::new(&Options::default());
         Ok(Self { dialed, frames })
+    }
+
+    /// Returns whether an idle connection is still open. A replica sends nothing unrequested, so
+    /// any readable byte is the start of its shutdown.
+    pub(crate) fn is_open(&self) -> bool {
+        let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
+        matches!(
+            recv(&self.dialed.stream, &mut [0; 1], flags),
+            Err(Errno::WOULDBLOCK)
+        )
     }
 
     /// Sends a request, and returns the replica's reply.
@@ -81,7 +93,7 @@ impl Dialed {
         address: &str,
         timeout: Duration,
         tls: Option<&Tls>,
-    ) -> Result<(Hello, Self), JoinError> {
+    ) -> io::Result<(Hello, Self)> {
         let mut error = io::Error::new(ErrorKind::NotFound, "the name has no address");
         for target in address.to_socket_addrs()? {
             // This comes first, because the first bytes must follow the connection at once.
@@ -96,12 +108,12 @@ impl Dialed {
             match dialed {
                 Ok((Answer::Welcome(hello, _), dialed)) => return Ok((hello, dialed)),
                 Ok((Answer::Refused(text) | Answer::Another(text), _)) => {
-                    return Err(JoinError::Refused(text));
+                    return Err(io::Error::other(text));
                 }
                 Err(other) => error = other,
             }
         }
-        Err(error.into())
+        Err(error)
     }
 
     pub(crate) fn talk<T>(&mut self, talk: impl FnOnce(&mut dyn Channel) -> T) -> T {

@@ -103,7 +103,7 @@ pub(crate) fn ask_others(link: &Link, shared: &Shared) {
         connect: Duration::from_millis(200),
         handshake: Duration::from_millis(400),
     };
-    let greeting = Greeting::of_unknown_peer(shared.me.replica, Purpose::Identify, "");
+    let greeting = Greeting::of_unknown_peer(shared.me.replica, Purpose::Identify);
     let others = lock(&shared.addresses).of_others([link.peer, shared.me.replica]);
     for address in others.iter().take_while(|_| !link.is_called()) {
         let targets = resolve(link, address).unwrap_or_default();

@@ -7,7 +7,7 @@ use little_raft_core::message::Class;
 use crate::{Reason, Report};
 
 /// The version of the handshake and of the frames. It is compared before anything else.
-pub const WIRE_VERSION: u16 = 4;
+pub const WIRE_VERSION: u16 = 5;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";
@@ -54,9 +54,7 @@ pub(crate) enum Purpose {
     Carry(Class),
     /// The dialer only asks who listens.
     Identify,
-    /// The dialer asks the group to accept it, as a witness or as a full replica.
-    Join { witness: bool },
-    /// The dialer is a program outside of the group. Its requests follow.
+    /// The connection carries requests and their responses.
     Call,
 }
 
@@ -65,9 +63,7 @@ impl Purpose {
         match self {
             Self::Carry(class) => class as u8,
             Self::Identify => 3,
-            Self::Join { witness: false } => 4,
-            Self::Join { witness: true } => 5,
-            Self::Call => 6,
+            Self::Call => 4,
         }
     }
 
@@ -77,9 +73,7 @@ impl Purpose {
             1 => Self::Carry(Class::Bulk),
             2 => Self::Carry(Class::Snapshot),
             3 => Self::Identify,
-            4 => Self::Join { witness: false },
-            5 => Self::Join { witness: true },
-            6 => Self::Call,
+            4 => Self::Call,
             _ => return None,
         })
     }
@@ -98,7 +92,7 @@ pub(crate) enum Answer {
 impl Greeting {
     /// Returns the greeting of a dialer that knows no cluster yet. So the greeting names none, and wants no particular
     /// replica.
-    pub(crate) fn of_unknown_peer(replica: ReplicaId, purpose: Purpose, address: &str) -> Self {
+    pub(crate) fn of_unknown_peer(replica: ReplicaId, purpose: Purpose) -> Self {
         let who = Hello {
             cluster: 0,
             replica,
@@ -109,7 +103,7 @@ impl Greeting {
             who,
             wanted: ReplicaId(0),
             purpose,
-            address: address.into(),
+            address: String::new(),
         }
     }
 

@@ -21,7 +21,7 @@
 //! `acceptor.rs` and `reader.rs`. `arrivals.rs`, `handshakes.rs` and `inbound.rs` keep the accepted connections.
 //! `dial.rs`, `race.rs`, `attempt.rs` and `hello.rs` make connections, and `addresses.rs` says
 //! where to. `peers.rs` decides who is a peer.
-//! `call.rs` and `ask.rs` are for those who are no peers. `tls.rs` encrypts. `FORMAT.md` describes the bytes.
+//! `callers.rs`, `call.rs` and `ask.rs` send requests. `tls.rs` encrypts. `FORMAT.md` describes the bytes.
 
 #![forbid(unsafe_code)]
 
@@ -31,6 +31,7 @@ mod arrivals;
 mod ask;
 mod attempt;
 mod call;
+mod callers;
 mod dial;
 mod endpoint;
 mod error;
@@ -58,8 +59,9 @@ mod wake;
 mod writer;
 
 pub use addresses::{Addresses, Answered, Report};
-pub use ask::{JoinError, Newcomer, ask, ask_to_join};
+pub use ask::ask;
 pub use call::Caller;
+pub use callers::Callers;
 pub use endpoint::{Listener, Tcp};
 pub use error::{BindError, Reason, Refusal, Side};
 pub use hello::{Hello, WIRE_VERSION};

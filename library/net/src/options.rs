@@ -31,7 +31,7 @@ pub struct Options {
     pub max_handshakes: usize,
     /// The time after which a dialer is late with its reply in the TLS handshake. It counts only while there are too many handshakes.
     pub handshake_round_trip: Duration,
-    /// The maximum number of connections from programs outside of the group, and from replicas that ask to join. One more is refused.
+    /// The maximum number of incoming connections for requests. Further ones are rejected.
     pub max_callers: usize,
 }
 

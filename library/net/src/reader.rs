@@ -16,7 +16,7 @@ use crate::hello::{
 use crate::link::Link;
 use crate::shared::{Shared, lock};
 use crate::tls::TLS_ERROR;
-use crate::{Newcomer, Reason, Refusal, Side};
+use crate::{Reason, Refusal, Side};
 
 /// The interval at which a reader that waits for the rest of a frame checks the time.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ fn talk(
     }
     match greeted.map(|greeting| (greeting.purpose, greeting)) {
         Ok((Purpose::Identify, _)) => drop(welcome(stream, &mut channel, shared)),
-        Ok((Purpose::Call | Purpose::Join { .. }, _))
+        Ok((Purpose::Call, _))
             if shared.inbound.greeted_by_unknown_peer(number) > shared.options.max_callers =>
         {
             let limit = shared.options.max_callers;
@@ -64,17 +64,6 @@ fn talk(
             drop(channel.write_all(&Answer::Refused(text).encode()));
         }
         Ok((Purpose::Call, _)) => answer_calls(stream, channel, shared),
-        Ok((Purpose::Join { witness }, greeting)) => {
-            let newcomer = Newcomer {
-                replica: greeting.who.replica,
-                address: greeting.address,
-                witness,
-            };
-            match shared.handler.join(newcomer) {
-                Ok(()) => drop(welcome(stream, &mut channel, shared)),
-                Err(text) => drop(channel.write_all(&Answer::Refused(text).encode())),
-            }
-        }
         Ok((Purpose::Carry(class), greeting)) => {
             let inbound = &shared.inbound;
             if let Some(other) = inbound.handshake_done(number, &greeting.who, class) {

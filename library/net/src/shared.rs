@@ -13,7 +13,7 @@ use little_raft_core::{Message, ReplicaId};
 use crate::inbound::Inbound;
 use crate::link::Link;
 use crate::wake::Waker;
-use crate::{Addresses, Hello, Newcomer, Options, Refusal, Tls};
+use crate::{Addresses, Hello, Options, Refusal, Tls};
 
 /// The receiver of an endpoint's messages and reports. The endpoint calls it on its own threads, and holds none of its
 /// locks then.
@@ -43,15 +43,6 @@ pub trait Handler: Send + Sync + 'static {
     /// Reports that a peer was reached at this address. It may be another one than the group has recorded.
     fn found(&self, peer: ReplicaId, address: &str) {
         let _ = (peer, address);
-    }
-
-    /// Adds a new replica to the group. Returns once it is a member. This call may take as long as the change of members.
-    ///
-    /// # Errors
-    /// The reason why it is not accepted, as a text for the new replica's operator.
-    fn join(&self, newcomer: Newcomer) -> Result<(), String> {
-        let _ = newcomer;
-        Err("this replica takes no requests to join".into())
     }
 
     /// Answers a request of a program outside of the group. This call may take as long as the request. `None` ends the connection.

@@ -2,11 +2,8 @@
 
 mod common;
 
-use std::time::Duration;
-
 use common::*;
 use little_raft_core::ReplicaId;
-use little_raft_net::{Newcomer, ask_to_join};
 
 /// Replica 9 was added while replica 2 was away. Only replica 9 can tell replica 2 about that.
 #[test]
@@ -61,19 +58,6 @@ fn members_that_moved_hear_of_each_other_from_a_third() {
             to.recorder.with(|record| !record.messages.is_empty())
         });
     }
-}
-
-#[test]
-fn a_group_that_takes_no_newcomers_says_so() {
-    let one = start(listen(), hello(1), peers([]));
-    let newcomer = Newcomer {
-        replica: ReplicaId(9),
-        address: "127.0.0.1:1".into(),
-        witness: false,
-    };
-    let asked = ask_to_join(&one.address, &newcomer, Duration::from_secs(20), None);
-    let refused = asked.expect_err("nobody lets it in").to_string();
-    assert_eq!(refused, "this replica takes no requests to join");
 }
 
 /// The number of guests has a limit because each guest has its own threads and queues.

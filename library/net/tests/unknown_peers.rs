@@ -2,7 +2,7 @@
 
 mod common;
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, BytesMut};
 use common::*;
 use little_raft_core::{Codec, ReplicaId};
-use little_raft_net::{Caller, Hello, Newcomer, Options, WIRE_VERSION, ask_to_join};
+use little_raft_net::{Caller, Callers, Hello, Options, WIRE_VERSION};
 
 fn strict() -> Options {
     Options {
@@ -253,19 +253,17 @@ fn connections_that_only_greet_are_bounded_and_leave_the_used_one_open() {
 }
 
 #[test]
-fn replicas_that_ask_to_join_count_among_the_callers() {
+fn request_beyond_the_caller_limit_is_not_delivered() {
     let options = Options {
         max_callers: 1,
         ..Options::default()
     };
     let two = start(listen_with(options), hello(2), peers([]));
     let _caller = Caller::dial(&two.address, TIMEOUT, None).unwrap();
-    let newcomer = Newcomer {
-        replica: ReplicaId(9),
-        address: "127.0.0.1:1".into(),
-        witness: false,
-    };
-    let refused = ask_to_join(&two.address, &newcomer, TIMEOUT, None).unwrap_err();
+    let refused = Callers::new(None)
+        .request(&two.address, b"request", TIMEOUT)
+        .unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
     assert!(refused.to_string().contains("1 programs"), "{refused}");
 }
 
@@ -335,8 +333,8 @@ fn another_version_is_refused_with_text() {
     stream.read_to_end(&mut answer).unwrap();
     assert_eq!((&answer[..4], answer[8]), (&b"LRan"[..], 1));
     let text = String::from_utf8_lossy(&answer[9..answer.len() - 4]).into_owned();
-    assert!(text.contains("wire version 5, this replica 4"), "{text}");
-    two.recorder.wait_refusal("wire version 5, this replica 4");
+    assert!(text.contains("wire version 6, this replica 5"), "{text}");
+    two.recorder.wait_refusal("wire version 6, this replica 5");
 }
 
 /// Fails if a message reaches the replica that has the wanted one's address, or if the wanted one is not found.

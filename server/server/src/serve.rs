@@ -378,11 +378,15 @@ fn group<M: RawStateMachine>(
     let own = config.initial_members.iter().find(|it| it.id == config.id);
     let mut builder = match (&config.join_at, own) {
         (Some(member), Some(own)) if !config.has_begun => {
-            builder.join(member).address(&own.peer_address)
+            builder.join([member]).address(&own.peer_address)
         }
-        _ if config.joins || config.has_begun => builder.join_once_added(members),
+        _ if config.joins || config.has_begun => builder
+            .members(members)
+            .bootstrap(|it| it.wait_to_be_added = true),
         _ => builder.members(members),
     };
+    // The server exits if no member responds, and leaves retries to its service manager.
+    builder = builder.bootstrap(|it| it.join_timeout = Duration::ZERO);
     if let Some(partition) = &config.partition {
         builder = builder.partition(partition);
     }

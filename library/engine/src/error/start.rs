@@ -65,7 +65,7 @@ pub enum StartError {
         "no member of the group to join has answered: {0}; give the address at which a running member hears the others"
     )]
     NobodyToJoin(String),
-    /// A replica that joins by one address needs an address of its own.
+    /// A joining replica has neither an address nor an entry in the members.
     #[error("nobody could reach replica {id}; give its own host:port with `address`")]
     NoAddress {
         /// The replica.

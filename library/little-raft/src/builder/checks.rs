@@ -12,11 +12,11 @@ use little_raft_engine::raw::RawStateMachine;
 impl<M: RawStateMachine> Builder<M> {
     /// Completes the description, or says what is wrong with it.
     pub(super) fn check(&mut self) -> Result<(), StartError> {
-        if self.join_at.is_some() {
+        self.joins |= self.bootstrap.wait_to_be_added;
+        if self.joins && !self.members.iter().any(|member| member.id == self.id) {
             let address = self.address.clone();
             let address = address.ok_or(StartError::NoAddress { id: self.id })?;
-            self.joins = true;
-            self.members = vec![Member::voter(self.id, address)];
+            self.members.push(Member::voter(self.id, address));
         }
         self.members.sort_by_key(|member| member.id);
         for pair in self.members.windows(2) {

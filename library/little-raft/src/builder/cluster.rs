@@ -1,6 +1,7 @@
 //! The cluster of a replica: the given one, or TCP.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use little_raft_core::{Identity, ReplicaId};
 
@@ -15,7 +16,7 @@ impl<M: RawStateMachine> Builder<M> {
         &mut self,
         identity: &Identity,
         is_recovered: bool,
-    ) -> Result<Box<dyn Cluster>, StartError> {
+    ) -> Result<Arc<dyn Cluster>, StartError> {
         if let Some(cluster) = self.cluster.take() {
             return Ok(cluster);
         }
@@ -38,7 +39,7 @@ impl<M: RawStateMachine> Builder<M> {
             let cluster = bound.and_then(|it| others.try_fold(it, |it, other| it.and_on(other)));
             let cluster = cluster.map_err(StartError::Cluster)?;
             let cluster = cluster.secured_by(self.tls.take());
-            Ok(Box::new(match self.address.take() {
+            Ok(Arc::new(match self.address.take() {
                 Some(address) => cluster.reached_at(address),
                 None => cluster,
             }))

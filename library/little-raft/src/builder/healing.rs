@@ -23,7 +23,8 @@ pub(super) type Open = (Opening, Bootstrap, Option<Mark>);
 impl<M: RawStateMachine> Builder<M> {
     /// Whether a member that has lost data becomes whole again by itself; default: yes. See [`heal`](crate::heal).
     ///
-    /// With a storage or a cluster of your own, an empty member heals. A damaged one needs the built-in ones.
+    /// An empty member always heals. A corrupt one needs the built-in storage, and a transport that
+    /// implements [`Cluster::request`](crate::Cluster::request).
     pub fn heal(mut self, heals: bool) -> Self {
         self.heals = heals;
         self
@@ -47,6 +48,8 @@ impl<M: RawStateMachine> Builder<M> {
                 Some(tls) => healing.tls(tls),
                 None => healing,
             };
+            let mut healing = healing;
+            healing.cluster = self.cluster.clone();
             self.healing = Some(healing);
         }
     }
@@ -127,11 +130,11 @@ impl<M: RawStateMachine> Builder<M> {
     }
 }
 
-#[cfg(all(feature = "wal", feature = "net"))]
+#[cfg(feature = "wal")]
 impl<M: RawStateMachine> Builder<M> {
     /// Returns whether the state that this error is about has come from another member.
     fn fetch_state(&mut self, machine: &M, error: &StartError) -> Result<bool, StartError> {
-        let (Some(healing), StartError::Damaged(text)) = (self.repairing().cloned(), error) else {
+        let (Some(healing), StartError::Damaged(text)) = (self.healing.clone(), error) else {
             return Ok(false);
         };
         let storage = self.take_storage()?;
@@ -154,18 +157,13 @@ impl<M: RawStateMachine> Builder<M> {
     /// Returns whether the log that this error is about was moved aside.
     fn repair(&self, error: &StartError) -> bool {
         use crate::heal::Damage;
-        match (self.repairing(), Damage::of_start(error)) {
+        match (&self.healing, Damage::of_start(error)) {
             (Some(healing), Some(damage @ Damage::Log(_))) => {
                 self.has_healed(healing.repair(&damage))
             }
             // The files of a state machine can't be moved while it has them open.
             _ => false,
         }
-    }
-
-    /// Returns the settings for healing, if the others can be asked by the built-in network.
-    fn repairing(&self) -> Option<&Healing> {
-        self.healing.as_ref().filter(|_| self.cluster.is_none())
     }
 
     fn has_healed(&self, outcome: Result<(), HealError>) -> bool {
@@ -177,7 +175,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 }
 
-#[cfg(not(all(feature = "wal", feature = "net")))]
+#[cfg(not(feature = "wal"))]
 impl<M: RawStateMachine> Builder<M> {
     fn fetch_state(&self, _: &M, _: &StartError) -> Result<bool, StartError> {
         Ok(false)

@@ -1,90 +1,65 @@
-//! The first start of a replica that joins a running group.
+//! The first start of a replica that joins a running cluster.
 
-#[cfg(feature = "net")]
-use little_raft_engine::raw::Kind;
-use std::{io, time::Duration};
+use std::sync::Arc;
 
-#[cfg(feature = "net")]
-use little_raft_net::{JoinError, Newcomer, Options, Tcp};
-
-use super::Builder;
 use little_raft_engine::error::StartError;
-use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::storage::Storage;
 
-/// How long a member of a group to join has to say which cluster it is.
-#[cfg(feature = "net")]
-const ASK_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a group to join has to accept this replica.
-#[cfg(feature = "net")]
-const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+use super::Builder;
+use crate::builtin::Dialer;
+use crate::client::joining::join;
+use crate::client::request::Newcomer;
+use crate::transport::Cluster;
 
 impl<M: RawStateMachine> Builder<M> {
-    /// Returns the cluster that this replica belongs to from now on. Later starts find it in the storage.
+    /// Returns the id of the cluster that this replica joins. Later starts find it in the storage.
     pub(super) fn cluster_to_join(&self, storage: &dyn Storage) -> Result<u64, StartError> {
         if let Some(identity) = storage.identity()? {
             return Ok(identity.cluster);
         }
-        match (&self.join_at, self.bootstrap.cluster_id) {
-            (Some(member), _) => self.ask_to_join(member),
-            (None, Some(id)) => Ok(id),
-            (None, None) => self.ask_for_cluster(),
-        }
-    }
-
-    /// Returns the cluster that has accepted this replica.
-    #[cfg(feature = "net")]
-    fn ask_to_join(&self, at: &str) -> Result<u64, StartError> {
-        let tls = self.tls.as_ref();
-        let unanswered = |error| StartError::NobodyToJoin(format!("{at}: {error}"));
-        if let Some(wanted) = self.bootstrap.cluster_id {
-            let found = little_raft_net::ask(at, ASK_TIMEOUT, tls).map_err(unanswered)?;
-            if found.cluster != wanted {
-                let found = found.cluster;
-                return Err(StartError::NotAccepted {
-                    at: at.into(),
-                    reason: format!("it belongs to cluster {found:016x}, not to {wanted:016x}"),
-                });
-            }
-        }
-        let newcomer = Newcomer {
-            replica: self.id,
-            address: self.members[0].address.clone(),
-            witness: M::Kind::IS_WITNESS,
+        let newcomer = match (self.bootstrap.wait_to_be_added, self.bootstrap.cluster_id) {
+            (true, Some(cluster_id)) => return Ok(cluster_id),
+            (true, None) => None,
+            (false, _) => Some(self.newcomer()?),
         };
-        // A replica that can't listen must not become a member.
-        let listen = self.listen.first().unwrap_or(&newcomer.address);
-        let bound = Tcp::bind(listen, Options::default());
-        drop(bound.map_err(|error| StartError::Cluster(io::Error::other(error)))?);
-        match little_raft_net::ask_to_join(at, &newcomer, JOIN_TIMEOUT, tls) {
-            Ok(hello) => Ok(hello.cluster),
-            Err(JoinError::Unanswered(error)) => Err(unanswered(error)),
-            Err(JoinError::Refused(reason)) => {
-                let at = at.into();
-                Err(StartError::NotAccepted { at, reason })
+        let mut addresses = self.join_at.clone();
+        for member in &self.members {
+            if member.id != self.id && !addresses.contains(&member.address) {
+                addresses.push(member.address.clone());
             }
         }
+        let timeout = self.bootstrap.join_timeout;
+        join(&*self.requester(), &addresses, newcomer.as_ref(), timeout)
     }
 
-    #[cfg(not(feature = "net"))]
-    fn ask_to_join(&self, _: &str) -> Result<u64, StartError> {
-        Err(StartError::LeftOut("way to ask (feature `net`)"))
+    /// Returns a transport for requests before the start. TCP is only bound once the storage is
+    /// open, because its handshake needs the replica's identity.
+    fn requester(&self) -> Arc<dyn Cluster> {
+        #[cfg(feature = "net")]
+        let dialer = Dialer::new(self.tls.clone());
+        #[cfg(not(feature = "net"))]
+        let dialer = Dialer::default();
+        self.cluster.clone().unwrap_or_else(|| Arc::new(dialer))
     }
 
-    #[cfg(feature = "net")]
-    fn ask_for_cluster(&self) -> Result<u64, StartError> {
-        let mut said = Vec::new();
-        for member in self.members.iter().filter(|member| member.id != self.id) {
-            match little_raft_net::ask(&member.address, ASK_TIMEOUT, self.tls.as_ref()) {
-                Ok(hello) => return Ok(hello.cluster),
-                Err(error) => said.push(format!("{}: {error}", member.address)),
-            }
+    fn newcomer(&self) -> Result<Newcomer, StartError> {
+        let own = self.members.iter().find(|member| member.id == self.id);
+        let address = self.address.as_ref().or(own.map(|own| &own.address));
+        let address = address.ok_or(StartError::NoAddress { id: self.id })?;
+        // A replica that cannot listen must not become a member.
+        #[cfg(feature = "net")]
+        if self.cluster.is_none() {
+            let listen = self.listen.first().unwrap_or(address);
+            let bound = little_raft_net::Tcp::bind(listen, little_raft_net::Options::default());
+            drop(bound.map_err(|error| StartError::Cluster(std::io::Error::other(error)))?);
         }
-        Err(StartError::NobodyToJoin(said.join(", ")))
-    }
-
-    #[cfg(not(feature = "net"))]
-    fn ask_for_cluster(&self) -> Result<u64, StartError> {
-        Err(StartError::LeftOut("way to ask (feature `net`)"))
+        Ok(Newcomer {
+            cluster: self.bootstrap.cluster_id,
+            id: self.id,
+            address: address.clone(),
+            witness: M::Kind::IS_WITNESS,
+            version: M::VERSION,
+        })
     }
 }

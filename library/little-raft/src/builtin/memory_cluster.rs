@@ -1,15 +1,21 @@
-//! A hub that carries messages between the replicas of one process, and can cut its links.
+//! An in-process transport whose links can be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::thread;
+use std::time::Duration;
 
-use little_raft_core::{Message, ReplicaId};
+use bytes::Bytes;
+use little_raft_core::{Member, Message, ReplicaId};
 
 use crate::transport::{Cluster, Inbox};
 
-/// Connects replicas of one process: each message goes straight into the receiver's inbox.
+/// Connects the replicas of one process, by passing each message directly to its recipient.
+///
+/// It supports [requests](Cluster::request), for which an address is any non-empty string that a
+/// member has in the membership.
 ///
 /// ```
 /// # use little_raft::cluster::MemoryCluster;
@@ -34,6 +40,8 @@ struct Hub {
 #[derive(Default)]
 struct Links {
     inboxes: BTreeMap<ReplicaId, Inbox>,
+    /// Each replica registers only its own address, which a lagging peer therefore cannot revert.
+    addresses: BTreeMap<String, ReplicaId>,
     cut: BTreeSet<(ReplicaId, ReplicaId)>,
 }
 
@@ -43,13 +51,14 @@ impl MemoryCluster {
         Self::default()
     }
 
-    /// The [`Cluster`] of the replica called `id`.
+    /// Returns the transport for the replica `id`. For a [`Client`](crate::Client), use an id that
+    /// no replica has, such as 0.
     pub fn link<I: Into<ReplicaId>>(&self, id: I) -> impl Cluster + use<I> {
         MemoryLink {
             hub: self.clone(),
             id: id.into(),
-            reached: BTreeMap::new(),
-            version: 0,
+            is_started: false,
+            routes: Mutex::default(),
         }
     }
 
@@ -86,53 +95,90 @@ impl MemoryCluster {
         let links = self.hub.links.lock();
         links.unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn version(&self) -> u64 {
+        self.hub.version.load(Ordering::Acquire)
+    }
 }
 
 /// One replica's end of a [`MemoryCluster`].
 struct MemoryLink {
     hub: MemoryCluster,
     id: ReplicaId,
-    /// The replicas that this link reaches, as of `version` of the hub.
-    reached: BTreeMap<ReplicaId, Inbox>,
+    is_started: bool,
+    routes: Mutex<Routes>,
+}
+
+/// A cache of the replicas that a link reaches, so that links do not contend for the hub's lock.
+#[derive(Default)]
+struct Routes {
+    inboxes: BTreeMap<ReplicaId, Inbox>,
     version: u64,
 }
 
 impl MemoryLink {
-    fn look(&mut self) {
-        let links = self.hub.links();
-        let reaches = |to: &ReplicaId| !links.cut.contains(&(self.id, *to));
-        let reached = links.inboxes.iter().filter(|(to, _)| reaches(to));
-        self.reached = reached.map(|(to, inbox)| (*to, inbox.clone())).collect();
-        self.version = self.hub.hub.version.load(Ordering::Acquire);
+    fn routes(&self) -> MutexGuard<'_, Routes> {
+        let mut routes = self.routes.lock().unwrap_or_else(PoisonError::into_inner);
+        if routes.version != self.hub.version() {
+            let links = self.hub.links();
+            routes.inboxes = links.inboxes.clone();
+            routes
+                .inboxes
+                .retain(|to, _| !links.cut.contains(&(self.id, *to)));
+            routes.version = self.hub.version();
+        }
+        routes
     }
 }
 
 impl Cluster for MemoryLink {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        self.is_started = true;
         self.hub.change(|links| {
             links.inboxes.insert(self.id, inbox);
         });
         Ok(())
     }
 
-    fn send(&mut self, to: ReplicaId, message: Box<Message>) {
-        if self.version != self.hub.hub.version.load(Ordering::Acquire) {
-            self.look();
-        }
-        if let Some(inbox) = self.reached.get(&to) {
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
+        if let Some(inbox) = self.routes().inboxes.get(&to) {
             inbox.deliver(message);
+        }
+    }
+
+    fn members_changed(&self, members: &[Member]) {
+        let is_own = |it: &&Member| it.id == self.id && !it.address.is_empty();
+        if let Some(own) = members.iter().find(is_own) {
+            let addresses = &mut self.hub.links().addresses;
+            addresses.retain(|_, id| *id != self.id);
+            addresses.insert(own.address.clone(), self.id);
         }
     }
 
     fn max_message_bytes(&self) -> usize {
         4 << 20
     }
+
+    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
+        let to = self.hub.links().addresses.get(address).copied();
+        let route = to.and_then(|to| Some((to, self.routes().inboxes.get(&to)?.clone())));
+        let (to, inbox) = route.ok_or(ErrorKind::ConnectionRefused)?;
+        // The replica responds on a separate thread, so that the caller can time out.
+        let (sender, receiver) = mpsc::channel();
+        let thread = thread::Builder::new().name("raft-respond".into());
+        thread.spawn(move || sender.send(inbox.respond(request)))?;
+        let response = receiver.recv_timeout(timeout).ok();
+        let is_cut = self.hub.links().cut.contains(&(to, self.id));
+        Ok(response.filter(|_| !is_cut).ok_or(ErrorKind::TimedOut)?)
+    }
 }
 
 impl Drop for MemoryLink {
     fn drop(&mut self) {
-        self.hub.change(|links| {
-            links.inboxes.remove(&self.id);
-        });
+        if self.is_started {
+            self.hub.change(|links| {
+                links.inboxes.remove(&self.id);
+            });
+        }
     }
 }

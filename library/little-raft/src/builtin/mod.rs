@@ -1,5 +1,6 @@
 //! The built-in storage and transports.
 
+mod dialer;
 mod memory_cluster;
 #[cfg(feature = "net")]
 mod tcp;
@@ -8,6 +9,7 @@ mod upkeep;
 #[cfg(feature = "wal")]
 mod wal;
 
+pub(crate) use dialer::Dialer;
 pub use memory_cluster::MemoryCluster;
 #[cfg(feature = "net")]
 pub use tcp::TcpCluster;
@@ -15,5 +17,5 @@ pub use tcp::TcpCluster;
 pub use tcp::who_listens;
 #[cfg(feature = "wal")]
 pub use wal::WalStorage;
-#[cfg(all(feature = "wal", feature = "net"))]
+#[cfg(feature = "wal")]
 pub use wal::open_failed;

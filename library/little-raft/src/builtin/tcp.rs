@@ -3,32 +3,39 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Identity, Member, Message, ReplicaId};
 use little_raft_net::{
-    Handler, Hello, Listener, Newcomer, Options, Reason, Refusal, Side, Tcp, Tls,
+    Callers, Handler, Hello, Listener, Options, Reason, Refusal, Side, Tcp, Tls,
 };
 
-use crate::members::is_host_and_port;
 use crate::transport::{Cluster, Inbox};
-use little_raft_engine::error::StartError;
+use little_raft_engine::event::Event;
 
 /// Replicas that talk through TCP, a connection a direction and peer.
 pub struct TcpCluster {
     listener: Option<Listener>,
     tcp: Option<Tcp>,
     hello: Hello,
-    peers: BTreeMap<ReplicaId, String>,
-    /// Peers without a connection, because no threads or file descriptors were left for them.
-    unmet: BTreeSet<ReplicaId>,
-    /// The address at which the group knows this replica; empty until it knows that it is a member.
-    recorded_address: String,
+    peers: Mutex<Peers>,
+    /// Whether [`Peers::unmet`] may have entries, so that `send` normally takes no lock.
+    has_unmet: AtomicBool,
+    /// The address of this replica in the initial membership, if any.
+    initial_address: String,
     /// The address at which peers reach this replica, if somebody has said so.
     address: Option<String>,
+    callers: Callers,
     max_message_bytes: usize,
+}
+
+struct Peers {
+    addresses: BTreeMap<ReplicaId, String>,
+    /// Peers without a connection, because no threads or file descriptors were left for them.
+    unmet: BTreeSet<ReplicaId>,
 }
 
 impl TcpCluster {
@@ -53,9 +60,13 @@ impl TcpCluster {
                 directory_id: identity.directory_id,
                 boot: identity.boot,
             },
-            peers,
-            unmet: BTreeSet::new(),
-            recorded_address: address_of(identity.replica, &identity.initial_members),
+            peers: Mutex::new(Peers {
+                addresses: peers,
+                unmet: BTreeSet::new(),
+            }),
+            has_unmet: AtomicBool::new(false),
+            callers: Callers::default(),
+            initial_address: address_of(identity.replica, &identity.initial_members),
             address: None,
             max_message_bytes,
         })
@@ -74,6 +85,7 @@ impl TcpCluster {
     /// Speaks TLS with all peers if there are certificates. All peers must do the same.
     #[must_use]
     pub fn secured_by(mut self, tls: Option<Tls>) -> Self {
+        self.callers = Callers::new(tls.clone());
         self.listener = self.listener.take().map(|it| it.secured_by(tls));
         self
     }
@@ -85,8 +97,18 @@ impl TcpCluster {
         self
     }
 
-    fn own_address(&self) -> &str {
-        self.address.as_ref().unwrap_or(&self.recorded_address)
+    fn peers(&self) -> MutexGuard<'_, Peers> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a peer again if that has failed before.
+    fn retry_peer(&self, tcp: &Tcp, id: ReplicaId) {
+        let mut peers = self.peers();
+        if peers.unmet.contains(&id) && tcp.set_peer(id, &peers.addresses[&id]).is_ok() {
+            peers.unmet.remove(&id);
+        }
+        self.has_unmet
+            .store(!peers.unmet.is_empty(), Ordering::Relaxed);
     }
 
     /// The first address on which it listens.
@@ -111,42 +133,49 @@ impl Cluster for TcpCluster {
             inbox.found(self.hello.replica, address);
         }
         let handler = Arc::new(Incoming { inbox });
-        let listener = listener.reached_at(self.own_address());
-        self.tcp = Some(listener.start(self.hello, self.peers.clone(), handler)?);
+        let listener = listener.reached_at(self.address.as_ref().unwrap_or(&self.initial_address));
+        let peers = self.peers().addresses.clone();
+        self.tcp = Some(listener.start(self.hello, peers, handler)?);
         Ok(())
     }
 
-    fn send(&mut self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
         let Some(tcp) = &self.tcp else { return };
-        if self.unmet.contains(&to) && tcp.set_peer(to, &self.peers[&to]).is_ok() {
-            self.unmet.remove(&to);
+        if self.has_unmet.load(Ordering::Relaxed) {
+            self.retry_peer(tcp, to);
         }
         tcp.send(to, *message);
     }
 
-    fn members_changed(&mut self, members: &[Member]) {
-        self.recorded_address = address_of(self.hello.replica, members);
+    fn members_changed(&self, members: &[Member]) {
         let Some(tcp) = &self.tcp else { return };
-        tcp.set_own_address(self.own_address());
-        self.peers.retain(|id, _| {
+        let recorded_address = address_of(self.hello.replica, members);
+        tcp.set_own_address(self.address.as_ref().unwrap_or(&recorded_address));
+        let Peers { addresses, unmet } = &mut *self.peers();
+        addresses.retain(|id, _| {
             let is_member = members.iter().any(|member| member.id == *id);
             if !is_member {
                 tcp.remove_peer(*id);
-                self.unmet.remove(id);
+                unmet.remove(id);
             }
             is_member
         });
         for member in members {
             let (id, address) = (member.id, &member.address);
-            if self.peers.get(&id) == Some(address) {
+            if addresses.get(&id) == Some(address) {
                 continue;
             }
-            self.peers.insert(id, address.clone());
+            addresses.insert(id, address.clone());
             if let Err(error) = tcp.set_peer(id, address) {
                 tracing::error!(%id, %error, "no connection to a new member can be made yet");
-                self.unmet.insert(id);
+                unmet.insert(id);
+                self.has_unmet.store(true, Ordering::Relaxed);
             }
         }
+    }
+
+    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
+        self.callers.request(address, &request, timeout)
     }
 
     fn max_message_bytes(&self) -> usize {
@@ -181,36 +210,19 @@ impl Handler for Incoming {
     }
 
     fn sent(&self, to: ReplicaId, bytes: usize) {
-        self.inbox.sent(to, bytes);
+        self.inbox.tell(&Event::Sent(to, bytes));
     }
 
     fn received(&self, from: ReplicaId, bytes: usize) {
-        self.inbox.received(from, bytes);
+        self.inbox.tell(&Event::Received(from, bytes));
     }
 
     fn found(&self, peer: ReplicaId, address: &str) {
         self.inbox.found(peer, address);
     }
 
-    fn join(&self, newcomer: Newcomer) -> Result<(), String> {
-        let Newcomer {
-            replica,
-            address,
-            witness,
-        } = newcomer;
-        if replica == ReplicaId(0) || !is_host_and_port(&address) {
-            let (id, address) = (replica, address);
-            return Err(StartError::BadAddress { id, address }.to_string());
-        }
-        let member = match witness {
-            true => Member::witness(replica, address),
-            false => Member::voter(replica, address),
-        };
-        self.inbox.join(&member)
-    }
-
     fn call(&self, request: Bytes) -> Option<Bytes> {
-        self.inbox.call(request)
+        Some(self.inbox.respond(request))
     }
 
     fn refused(&self, refusal: Refusal) {
@@ -246,7 +258,6 @@ mod tests {
     use super::*;
     use crate::transport::Deliver;
     use little_raft_engine::error::Refused;
-    use little_raft_engine::event::Event;
 
     struct Nobody;
     impl Deliver for Nobody {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use little_raft_core::message::InstallSnapshot;
 use little_raft_core::{Base, Identity, Position};
 
+use super::blocking::{BlockingClient, after, read};
 use super::request::{About, Request};
-use super::{Client, after, read};
 
 /// A replica that has not answered after this time counts as down.
 const PROBE: Duration = Duration::from_secs(2);
 
-impl Client {
+impl BlockingClient {
     /// Asks the group to let this member only learn, until that is committed.
     pub(crate) fn renew(
         &self,
@@ -34,13 +34,13 @@ impl Client {
 
     /// Asks one replica once about itself.
     pub(crate) fn about(&self) -> Option<About> {
-        read(self.connections.call(&Request::About, after(PROBE)).ok()?).ok()
+        read(self.router.call(&Request::About, after(PROBE)).ok()?).ok()
     }
 
     /// Whether one replica has applied all that its group had committed when it was asked. We ask for the members, because that
     /// reply waits for a read barrier.
     pub(crate) fn has_everything(&self) -> bool {
-        let reply = self.connections.call(&Request::Members, after(PROBE));
+        let reply = self.router.call(&Request::Members, after(PROBE));
         reply.is_ok()
     }
 
@@ -66,14 +66,14 @@ impl Client {
             id: member.replica,
             index_min,
         };
-        let reply = self.connections.call(&request, after(Duration::MAX));
+        let reply = self.router.call(&request, after(Duration::MAX));
         read(reply.map_err(io::Error::other)?).map_err(io::Error::other)
     }
 }
 
 /// The bytes of a snapshot that another replica gives.
 pub(crate) struct Download<'a> {
-    client: &'a Client,
+    client: &'a BlockingClient,
     member: &'a Identity,
     /// The part of the last piece that is not read yet.
     piece: InstallSnapshot,

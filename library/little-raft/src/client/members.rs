@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use little_raft_core::{Change, Membership, Role};
 
+use super::blocking::{BlockingClient, PAUSE, read};
 use super::request::{Failure, Request};
-use super::{Client, PAUSE, after, read};
 use crate::members::MemberChange;
 use little_raft_engine::error::{ClientError, MembersError};
 
@@ -27,8 +27,11 @@ enum Stage {
 /// Asks for the change, and waits until it is complete.
 ///
 /// Each attempt names the version of the members that it is for. So of several attempts, one is made at most.
-pub(super) fn change(client: &Client, change: &MemberChange) -> Result<Membership, ClientError> {
-    let end = after(change.within);
+pub(super) fn change(
+    client: &BlockingClient,
+    change: &MemberChange,
+    end: Instant,
+) -> Result<Membership, ClientError> {
     let mut stage = Stage::Open;
     loop {
         let members = client.repeat(&Request::Members, end);
@@ -86,7 +89,7 @@ fn given_up(stage: Stage, reason: &str) -> ClientError {
 
 /// Makes one attempt. Returns what is known then.
 fn ask_for(
-    client: &Client,
+    client: &BlockingClient,
     change: &MemberChange,
     members: &Membership,
     stage: Stage,
@@ -100,7 +103,7 @@ fn ask_for(
     }
     let changes = change.changes.clone();
     let request = Request::Change { changes, version };
-    match client.connections.call(&request, end) {
+    match client.router.call(&request, end) {
         Ok(_) => Ok(Stage::Made),
         Err(Failure::Unknown(_)) => Ok(Stage::Unsure(version)),
         Err(Failure::NotNow(_)) => Ok(stage),

@@ -1,193 +1,215 @@
-//! A client for programs outside of the group. `serving.rs` is the replica's side of it.
+//! The calling side of requests: [`Client`], and the blocking calls that joining and repair share
+//! with it. `serving.rs` is the replica's side.
 
-mod connections;
+mod blocking;
 #[cfg(feature = "wal")]
 mod healing;
+pub(crate) mod joining;
 mod members;
 mod own_session;
+mod pool;
 pub(crate) mod request;
+mod router;
 
-use std::thread;
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft_core::{Codec, Membership};
+use little_raft_core::Membership;
+use little_raft_engine::error::{ClientError, ProposeError};
+use little_raft_engine::pending::{Answer, Pending};
+use little_raft_engine::raw::RawStateMachine;
+#[cfg(feature = "tls")]
 use little_raft_net::Tls;
 
-use self::connections::Connections;
-use self::own_session::OwnSession;
+pub(crate) use self::blocking::BlockingClient;
+use self::blocking::{after, read};
+use self::pool::Pool;
 #[cfg(feature = "wal")]
 pub(crate) use self::request::About;
-use self::request::{Failure, Request};
+use self::request::Request;
+#[cfg(feature = "net")]
+use crate::builtin::Dialer;
 use crate::members::MemberChange;
-use little_raft_engine::error::ClientError;
-use little_raft_engine::proposal::Committed;
-use little_raft_engine::session::{Once, Session};
+use crate::transport::Cluster;
 
-/// The time between two attempts.
-const PAUSE: Duration = Duration::from_millis(20);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Speaks with a group from outside: for tools, and for programs that are no replicas.
+/// A client of a cluster that replicates `M`, for processes that are not replicas.
 ///
-/// It connects to any replica that answers, which finds the leader. If that replica is lost, it goes on with another one. For the
-/// built-in cluster only. Threads may share it. Its functions block: in an async program, call them on a thread for that.
+/// It sends each request to any reachable replica, which forwards it to the leader, and retries on
+/// other replicas until the [timeout](Self::timeout). A tool that only manages the membership can
+/// use `Client<Witness>` (see [`Witness`](crate::cluster::Witness)) with any cluster.
 ///
 /// ```no_run
-/// use std::time::Duration;
-///
-/// use little_raft::Client;
-/// use little_raft::cluster::{Codec, MemberChange};
-///
+/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let client = Client::new(["10.0.0.1:7001", "10.0.0.2:7001"]);
-/// let counted = client.propose("+1", Duration::from_secs(30))?;
-/// println!("{}", u64::from_bytes(counted.response)?);
-/// client.change_members(MemberChange::new().remove(3))?;
+/// use little_raft::Client;
+/// use little_raft::cluster::MemberChange;
+///
+/// let client = Client::<Counter>::new(["10.0.0.1:7001", "10.0.0.2:7001"]);
+/// let total = client.propose(1).wait()?; // or .await
+/// client.change_members(MemberChange::new().remove(3)).wait()?;
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// Whoever reaches a replica's port for its peers can do all this. [`Client::tls`] is for groups that ask for certificates.
-#[derive(Debug)]
-pub struct Client {
-    connections: Connections,
-    session: OwnSession,
+/// No method blocks. Up to 32 requests run concurrently on background threads, in no particular
+/// order. Up to 4,096 more, with 64 MiB in total, wait in a queue, and further ones fail with
+/// [`ClientError::Busy`]. Clones are cheap, and share these limits and their connections.
+///
+/// Anyone who can reach a replica's port can send these requests, unless the replicas use TLS.
+pub struct Client<M: RawStateMachine> {
+    blocking: Arc<BlockingClient>,
+    pool: Arc<Pool>,
+    timeout: Duration,
+    machine: PhantomData<fn(M)>,
 }
 
-impl Client {
-    /// Uses these replicas, each a `host:port` at which the others reach it. One is enough, but it must be up at first: it knows
-    /// the others.
-    pub fn new<A: Into<String>>(replicas: impl IntoIterator<Item = A>) -> Self {
-        let replicas = replicas.into_iter().map(A::into).collect();
+impl<M: RawStateMachine> Client<M> {
+    /// Creates a client that connects over TCP to the replicas at `addresses`, each a `host:port`.
+    ///
+    /// One reachable address is enough, because the client learns the others from that replica.
+    #[cfg(feature = "net")]
+    pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self::with_cluster(addresses, Dialer::default())
+    }
+
+    /// Like [`new`](Self::new), for replicas that use [TLS](crate::Builder::tls). They must accept
+    /// the client's certificate.
+    #[cfg(feature = "tls")]
+    pub fn with_tls(addresses: impl IntoIterator<Item = impl Into<String>>, tls: Tls) -> Self {
+        Self::with_cluster(addresses, Dialer::new(Some(tls)))
+    }
+
+    /// Creates a client that uses a custom transport, which must implement [`Cluster::request`].
+    /// The client never [starts](Cluster::start) it.
+    pub fn with_cluster(
+        addresses: impl IntoIterator<Item = impl Into<String>>,
+        cluster: impl Cluster,
+    ) -> Self {
         Self {
-            connections: Connections::new(replicas),
-            session: OwnSession::default(),
+            blocking: Arc::new(BlockingClient::new(Arc::new(cluster), addresses)),
+            pool: Arc::default(),
+            timeout: DEFAULT_TIMEOUT,
+            machine: PhantomData,
         }
     }
 
-    /// Speaks TLS, as the replicas do among each other, with a certificate that they accept.
+    /// Sets how long this handle retries a request, including its time in the queue. Defaults to
+    /// 30 s. A request completes somewhat later if it is waiting for an unresponsive replica or for
+    /// a thread at that moment.
     #[must_use]
-    pub fn tls(mut self, certificates: Tls) -> Self {
-        self.connections.tls = Some(certificates);
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
         self
     }
 
-    /// Proposes a command until its outcome is known, for this time at most. It is applied once, however often it has to be tried.
-    /// The response is as [`response_codec`](crate::RawStateMachine::response_codec) writes it.
+    /// Proposes a command, and returns its response. The command is applied at most once, however
+    /// often the client has to retry.
+    ///
+    /// A raw state machine needs a [`RESPONSE_ENCODING`](RawStateMachine::RESPONSE_ENCODING).
     ///
     /// # Errors
-    /// After [`Unknown`](ClientError::Unknown), the command may have been applied, or may yet be. After any other error, it was not
-    /// and never will be.
-    pub fn propose(
+    /// After [`ClientError::Unknown`], the command may or may not be applied. After any other
+    /// error, it is definitely not applied.
+    pub fn propose(&self, command: M::Command) -> Pending<M::Response, ClientError> {
+        let Some(decode) = M::RESPONSE_ENCODING.map(|encoding| encoding.decode) else {
+            return failed(ClientError::Refused(ProposeError::NoSessions.to_string()));
+        };
+        let encoded = (M::COMMAND_ENCODING.encode)(&command);
+        let checked = encoded.and_then(|it| (M::COMMAND_ENCODING.decode)(&it).map(|_| it));
+        let command = match checked {
+            Ok(command) => command,
+            Err(error) => return failed(ClientError::InvalidCommand(error.to_string().into())),
+        };
+        self.run(command.len(), self.timeout, move |client, deadline| {
+            decode(&client.propose(command, deadline)?).map_err(|error| {
+                let text = format!("the command was applied, but its response is invalid: {error}");
+                ClientError::Unknown(text)
+            })
+        })
+    }
+
+    /// Sends a query to the leader's state machine, like
+    /// [`Replica::ask_leader`](crate::Replica::ask_leader).
+    ///
+    /// # Errors
+    /// If no leader responds in time, or the query exceeds 16 KiB.
+    pub fn ask_leader(&self, question: impl Into<Bytes>) -> Pending<Bytes, ClientError> {
+        let question = question.into();
+        self.run(question.len(), self.timeout, |client, deadline| {
+            Ok(client.repeat(&Request::Ask(question), deadline)?)
+        })
+    }
+
+    /// Returns the committed membership.
+    ///
+    /// # Errors
+    /// If no replica with a leader responds in time.
+    pub fn members(&self) -> Pending<Membership, ClientError> {
+        self.run(0, self.timeout, |client, deadline| {
+            read(client.repeat(&Request::Members, deadline)?)
+        })
+    }
+
+    /// Changes the membership, and returns it once the change is complete. The timeout is
+    /// [`MemberChange::within`] instead of the client's.
+    ///
+    /// # Errors
+    /// After [`ClientError::Unknown`], the membership may or may not have changed. After any other
+    /// error, the change is not in effect.
+    pub fn change_members(&self, change: MemberChange) -> Pending<Membership, ClientError> {
+        self.run(0, change.within, move |client, deadline| {
+            members::change(client, &change, deadline)
+        })
+    }
+
+    /// Runs a blocking operation with a payload of `bytes` in the background.
+    fn run<T: Send + 'static>(
         &self,
-        command: impl Into<Bytes>,
-        within: Duration,
-    ) -> Result<Committed<Bytes>, ClientError> {
-        let (end, command) = (after(within), command.into());
-        loop {
-            let once = self.name_command(end)?;
-            let command = command.clone();
-            match self.repeat(&Request::Propose { once, command }, end) {
-                // No attempt was applied.
-                Err(Failure::SessionExpired) => self.session.forget(once),
-                outcome => {
-                    self.session.settle(once);
-                    let (index, response) = read(outcome?)?;
-                    return Ok(Committed { response, index });
-                }
-            }
-        }
-    }
-
-    /// Asks the leader's state machine a question, which [`StateMachine::answer`](crate::RawStateMachine::answer) answers. It has
-    /// applied all that was answered before this call.
-    ///
-    /// # Errors
-    /// If nobody answers in time, or the question has more than 16 KiB.
-    pub fn ask(&self, question: impl Into<Bytes>, within: Duration) -> Result<Bytes, ClientError> {
-        let question = Request::Ask(question.into());
-        Ok(self.repeat(&question, after(within))?)
-    }
-
-    /// The group's members.
-    ///
-    /// # Errors
-    /// If nobody answers in time.
-    pub fn members(&self, within: Duration) -> Result<Membership, ClientError> {
-        read(self.repeat(&Request::Members, after(within))?)
-    }
-
-    /// Changes who belongs to the group, until it is known to be done: see [`MemberChange`].
-    ///
-    /// # Errors
-    /// If the group refuses it, or it takes longer than [`MemberChange::within`]. The error says whether something was changed.
-    pub fn change_members(&self, change: MemberChange) -> Result<Membership, ClientError> {
-        members::change(self, &change)
-    }
-
-    /// Names a command in the client's own session. Registers one if it has none.
-    fn name_command(&self, end: Instant) -> Result<Once, ClientError> {
-        loop {
-            if let Some(once) = self.session.name() {
-                return Ok(once);
-            }
-            if self.session.begin() {
-                let registered = self.repeat(&Request::Register, end);
-                let registered = registered.map_err(ClientError::from).and_then(read);
-                self.session.end(registered.clone().ok().map(Session::new));
-                registered.map_err(|error| match error {
-                    // No command was proposed yet.
-                    ClientError::Unknown(text) => ClientError::Unavailable(text),
-                    error => error,
-                })?;
-            } else if Instant::now() >= end {
-                let text = "another thread waits for a session, too";
-                return Err(ClientError::Unavailable(text.into()));
-            } else {
-                thread::sleep(PAUSE);
-            }
-        }
-    }
-
-    /// Repeats a request until its outcome is known. It must not matter how often that is done.
-    fn repeat(&self, request: &Request, end: Instant) -> Result<Bytes, Failure> {
-        let mut may_be_done = false;
-        loop {
-            let failure = match self.connections.call(request, end) {
-                Ok(reply) => return Ok(reply),
-                Err(failure) => failure,
-            };
-            may_be_done |= matches!(failure, Failure::Unknown(_));
-            let is_final = !matches!(failure, Failure::NotNow(_) | Failure::Unknown(_));
-            if is_final || Instant::now() >= end {
-                return Err(match may_be_done {
-                    true => Failure::Unknown(failure.to_string()),
-                    false => failure,
-                });
-            }
-            thread::sleep(PAUSE);
+        bytes: usize,
+        timeout: Duration,
+        operation: impl FnOnce(&BlockingClient, Instant) -> Result<T, ClientError> + Send + 'static,
+    ) -> Pending<T, ClientError> {
+        let (answer, pending) = Answer::new();
+        let (client, deadline) = (self.blocking.clone(), after(timeout));
+        let job = move || {
+            answer.send(match Instant::now() < deadline {
+                true => operation(&client, deadline),
+                false => Err(ClientError::Busy),
+            });
+        };
+        match self.pool.submit(bytes, Box::new(job)) {
+            Ok(()) => pending,
+            Err(error) => failed(error),
         }
     }
 }
 
-/// Returns the end of a time, which may be endless.
-fn after(time: Duration) -> Instant {
-    const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-    Instant::now() + time.min(YEAR)
+fn failed<T>(error: ClientError) -> Pending<T, ClientError> {
+    let (answer, pending) = Answer::new();
+    answer.send(Err(error));
+    pending
 }
 
-fn read<T: Codec>(reply: Bytes) -> Result<T, ClientError> {
-    T::from_bytes(reply).map_err(|error| ClientError::Unknown(error.to_string()))
-}
-
-impl From<Failure> for ClientError {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Refused(text) => Self::Refused(text),
-            Failure::NotNow(text) => Self::Unavailable(text),
-            Failure::Unknown(text) => Self::Unknown(text),
-            done @ Failure::NoReply(_) => Self::Unknown(done.to_string()),
-            expired @ Failure::SessionExpired => Self::Refused(expired.to_string()),
+impl<M: RawStateMachine> Clone for Client<M> {
+    fn clone(&self) -> Self {
+        Self {
+            blocking: self.blocking.clone(),
+            pool: self.pool.clone(),
+            ..*self
         }
+    }
+}
+
+impl<M: RawStateMachine> fmt::Debug for Client<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client")
+            .field("addresses", &self.blocking.router)
+            .field("timeout", &self.timeout)
+            .finish()
     }
 }

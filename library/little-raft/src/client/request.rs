@@ -1,7 +1,9 @@
 //! The requests of a program outside of the group, and the replies. `FORMAT.md` of the network describes the bytes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use little_raft_core::{Change, Position, ReplicaId, codec_enum, codec_struct};
+use little_raft_core::{Change, Codec, Position, ReplicaId, codec_enum, codec_struct};
 use thiserror::Error;
 
 use little_raft_engine::session::Once;
@@ -37,6 +39,27 @@ pub(crate) enum Request {
         id: ReplicaId,
         index_min: Option<u64>,
     },
+    /// Adds a new replica, and returns the cluster id once it is a member.
+    Join(Newcomer),
+}
+
+impl Request {
+    /// Encodes the request with its timeout.
+    pub(super) fn encode_with(&self, timeout: Duration) -> Bytes {
+        (timeout, self.clone()).to_bytes()
+    }
+}
+
+/// A replica that requests to be added.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Newcomer {
+    /// The only cluster that it may join, if it has named one.
+    pub(crate) cluster: Option<u64>,
+    pub(crate) id: ReplicaId,
+    pub(crate) address: String,
+    pub(crate) witness: bool,
+    /// The highest version that its state machine supports.
+    pub(crate) version: u32,
 }
 
 /// A replica's description of itself, for a member that heals.
@@ -51,6 +74,7 @@ pub(crate) struct About {
 
 codec_struct! {
     About { cluster, version, has_leader, applied }
+    Newcomer { cluster, id, address, witness, version }
 }
 
 /// Why a replica has not done what was asked. The texts are for people.
@@ -73,11 +97,18 @@ pub(crate) enum Failure {
     SessionExpired,
 }
 
+impl Failure {
+    /// Returns whether another attempt may succeed.
+    pub(super) fn is_transient(&self) -> bool {
+        matches!(self, Self::NotNow(_) | Self::Unknown(_))
+    }
+}
+
 codec_enum! {
     Request as "request" {
         Addresses = 0, Register = 1, Propose { once, command } = 2, Ask(question) = 3, Members = 4,
         Change { changes, version } = 5, Renew { cluster, id, directory_ids, last } = 6, About = 7,
-        Piece { cluster, id, index_min } = 8,
+        Piece { cluster, id, index_min } = 8, Join(newcomer) = 9,
     }
     Failure as "failure" { Refused(text) = 0, NotNow(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4 }
 }

@@ -1,5 +1,6 @@
 //! Finds out which of the other members are up, and what they have.
 
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -7,8 +8,8 @@ use little_raft_core::{Member, RENEWAL_SILENCE, Timing};
 
 use super::Healing;
 use super::mark::Mark;
-use crate::client::About;
-use crate::client::Client;
+use crate::builtin::Dialer;
+use crate::client::{About, BlockingClient};
 
 /// The group has this many election timeouts to answer. It may have to elect a leader first, and to do so twice.
 const PATIENCE: u32 = 3 * RENEWAL_SILENCE;
@@ -78,12 +79,16 @@ impl Healing {
         about.filter(|it| it.cluster == mark.identity.cluster)
     }
 
-    pub(super) fn client<'a>(&self, members: impl IntoIterator<Item = &'a Member>) -> Client {
-        let client = Client::new(members.into_iter().map(|it| &it.address));
-        match &self.tls {
-            Some(tls) => client.tls(tls.clone()),
-            None => client,
-        }
+    pub(super) fn client<'a>(
+        &self,
+        members: impl IntoIterator<Item = &'a Member>,
+    ) -> BlockingClient {
+        #[cfg(feature = "net")]
+        let dialer = Dialer::new(self.tls.clone());
+        #[cfg(not(feature = "net"))]
+        let dialer = Dialer::default();
+        let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
+        BlockingClient::new(cluster, members.into_iter().map(|it| &it.address))
     }
 }
 

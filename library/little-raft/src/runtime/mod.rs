@@ -20,9 +20,7 @@
 //!
 //! A panic or an error on any of these threads stops this replica, and no other: see `stop.rs`.
 
-#[cfg(feature = "net")]
 mod downloads;
-mod joining;
 mod pause;
 mod queue;
 mod raft_thread;
@@ -39,7 +37,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use little_raft_core::{Entry, Input, Member, Message, ReplicaId};
+use little_raft_core::{Entry, Input, Message, ReplicaId};
 
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Refused};
@@ -75,7 +73,7 @@ pub(crate) struct Keepers {
 type AnswersCallers = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The raft thread sends all messages but one: the log thread acknowledges what it has flushed. Sending doesn't block.
-type SharedCluster = Arc<Mutex<Box<dyn Cluster>>>;
+type SharedCluster = Arc<dyn Cluster>;
 
 /// How much from outside may wait for the algorithm, and how many stale reads for the state machine.
 const OUTSIDE: Limits = Limits {
@@ -99,9 +97,7 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     blocked: Mutex<Blocked>,
     pub(crate) status: Arc<SharedStatus>,
     /// The version of the state machine, as its user has named it.
-    #[cfg(feature = "net")]
     pub(crate) version: String,
-    #[cfg(feature = "net")]
     downloads: downloads::Downloads,
     /// The size of the pieces in which snapshots are sent.
     piece_bytes: usize,
@@ -117,7 +113,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// Joins the cluster and starts all threads. Snapshots are sent in pieces of `piece_bytes`.
     pub(crate) fn start(
         begun: Begun<M>,
-        mut cluster: Box<dyn Cluster>,
+        mut cluster: SharedCluster,
         observer: Observer,
         piece_bytes: usize,
         keepers: Keepers,
@@ -135,7 +131,7 @@ impl<M: RawStateMachine> Runtime<M> {
             notes,
             mark,
         } = keepers;
-        let scrub = mark.as_ref().map(|mark| Scrub {
+        let mut scrub = mark.as_ref().map(|mark| Scrub {
             healing: mark.healing.clone(),
             log: reader,
             snapshots: snapshots.clone(),
@@ -159,11 +155,9 @@ impl<M: RawStateMachine> Runtime<M> {
             mark: Queue::new(OUTSIDE),
             scrub: Queue::new(OUTSIDE),
             blocked: Mutex::default(),
-            #[cfg(feature = "net")]
             version: scrub
                 .as_ref()
                 .map_or_else(String::new, |it| it.healing.version.clone()),
-            #[cfg(feature = "net")]
             downloads: downloads::Downloads::new(),
             status: Arc::new(SharedStatus::new(
                 engine.raft(),
@@ -180,8 +174,10 @@ impl<M: RawStateMachine> Runtime<M> {
             .status
             .set_repair(mark.as_ref().and_then(MarkKeeper::last_repair));
         let inbox = Inbox::new(runtime.clone());
-        cluster.start(inbox).map_err(StartError::Cluster)?;
-        let cluster = Arc::new(Mutex::new(cluster));
+        crate::transport::start(&mut cluster, inbox).map_err(StartError::Cluster)?;
+        if let Some(scrub) = &mut scrub {
+            scrub.healing.cluster = Some(cluster.clone());
+        }
         let raft_thread = RaftThread::new(runtime.clone(), engine, cluster.clone());
         let started = runtime
             .spawn("raft-log", move |it| workers::write_log(it, log, &cluster))
@@ -205,7 +201,6 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Has programs outside of the group answered like this.
-    #[cfg(feature = "net")]
     pub(crate) fn answer_callers(&self, answer: AnswersCallers) {
         let is_first = self.callers.set(answer).is_ok();
         assert!(is_first, "a replica has one handle");
@@ -297,10 +292,6 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
         let _ = self
             .inbox
             .offer(EngineInput::Found(peer, address.into()), 0);
-    }
-
-    fn join(&self, newcomer: &Member) -> Result<(), String> {
-        self.accept(newcomer)
     }
 
     fn call(&self, request: Bytes) -> Option<Bytes> {

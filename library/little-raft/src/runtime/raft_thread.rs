@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::stop::{lock, panicked};
+use super::stop::panicked;
 use super::{Runtime, SharedCluster};
 use crate::clock;
 use little_raft_engine::error::StopReason;
@@ -72,7 +72,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         let has_new_members = self.introduce_members();
         let runtime = &self.runtime;
         for message in outputs.messages {
-            lock(&self.cluster).send(message.to, message);
+            self.cluster.send(message.to, message);
         }
         if let Some(write) = outputs.write {
             runtime.log.push(write);
@@ -119,7 +119,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         let has_changed = self.members_version != membership.version;
         if has_changed {
             self.members_version = membership.version;
-            lock(&self.cluster).members_changed(&membership.members);
+            self.cluster.members_changed(&membership.members);
         }
         has_changed
     }

@@ -132,7 +132,6 @@ impl<M: RawStateMachine> Runtime<M> {
         self.mark.close();
         self.scrub.close();
         self.apply.close();
-        #[cfg(feature = "net")]
         self.downloads.close();
         // One may start another before it ends.
         while let Some(worker) = { lock(&self.workers).pop() } {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use little_raft_core::{Base, Input};
 
 use super::pause::Backoff;
-use super::stop::{lock, panicked};
+use super::stop::panicked;
 use super::{RecordKeeper, Runtime, SharedCluster, skipping};
 use crate::clock;
 use crate::heal::keeper::MarkKeeper;
@@ -57,7 +57,7 @@ pub(super) fn write_log<M: RawStateMachine>(
         let mut outcome = log.run(writes)?;
         let time = Duration::from_nanos(clock::monotonic() - begun);
         if let Some(reply) = outcome.acknowledgement.take() {
-            lock(cluster).send(reply.to, reply);
+            cluster.send(reply.to, reply);
         }
         if outcome.flushed.is_some() {
             runtime.status.flushed(time);

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use little_raft_core::message::{Body, Forward};
 use little_raft_core::{EntryKind, Member, Message, Proposal, ReplicaId};
 
+use super::requests::{self, Responder};
 use super::{Broken, broken, ensure};
 use crate::transport::{Cluster, Deliver, Inbox};
 use little_raft_engine::error::Refused;
@@ -27,37 +28,45 @@ const SENT_WITHIN: Duration = Duration::from_secs(5);
 /// Time in which something would still arrive after the end.
 const AFTERWARDS: Duration = Duration::from_millis(300);
 
-/// Checks a cluster: that messages arrive whole, that sending never waits, and that it ends when it is dropped.
+/// Checks a transport: messages arrive intact, sending never blocks, and delivery ends when it is
+/// dropped. If it supports [requests](Cluster::request), they are checked too.
 ///
-/// `connect` gives the cluster of replica 1 and then that of replica 2, which reach each other. Both replicas are of cluster 1, and
-/// the directory id of each is its id.
+/// `connect` returns the transport of replica 1 or 2, which are reachable at `addresses`. Both
+/// belong to cluster 1, and the directory id of each equals its id.
 ///
 /// ```
 /// use little_raft::cluster::MemoryCluster;
 ///
 /// let hub = MemoryCluster::new();
-/// little_raft::testing::cluster(|id| hub.link(id)).unwrap();
+/// little_raft::testing::cluster(["one", "two"], |id| hub.link(id)).unwrap();
 /// ```
 ///
 /// # Errors
 /// The first promise that it breaks.
-pub fn cluster<C: Cluster>(mut connect: impl FnMut(ReplicaId) -> C) -> Result<(), Broken> {
+pub fn cluster<C: Cluster>(
+    addresses: [&str; 2],
+    mut connect: impl FnMut(ReplicaId) -> C,
+) -> Result<(), Broken> {
     let inboxes = [1, 2].map(|_| Arc::new(Arrived::default()));
-    let mut ends = Vec::new();
-    for (id, inbox) in (1..).map(ReplicaId).zip(&inboxes) {
-        let mut end = connect(id);
+    let members = [
+        Member::voter(1, addresses[0]),
+        Member::voter(2, addresses[1]),
+    ];
+    let start = |end: &mut C, inbox: &Arc<Arrived>| {
         let started = end.start(Inbox::new(inbox.clone()));
         started.map_err(|error| broken(STARTS, error))?;
-        end.members_changed(&[Member::voter(1, "one"), Member::voter(2, "two")]);
-        ends.push(end);
-    }
-    let (Some(mut two), Some(mut one)) = (ends.pop(), ends.pop()) else {
-        unreachable!("two were connected");
+        end.members_changed(&members);
+        Ok(())
     };
-    arrives(&mut one, 2, &inboxes[1], 100, ARRIVES)?;
-    arrives(&mut two, 1, &inboxes[0], 100, ARRIVES)?;
+    let (mut one, mut two) = (connect(ReplicaId(1)), connect(ReplicaId(2)));
+    start(&mut one, &inboxes[0])?;
+    requests::check(&two, addresses[0], &inboxes[0].responder)?;
+    start(&mut two, &inboxes[1])?;
+    requests::check(&one, addresses[1], &inboxes[1].responder)?;
+    arrives(&one, 2, &inboxes[1], 100, ARRIVES)?;
+    arrives(&two, 1, &inboxes[0], 100, ARRIVES)?;
     let largest = one.max_message_bytes() - Message::OVERHEAD_BYTES;
-    arrives(&mut one, 2, &inboxes[1], largest, LARGE)?;
+    arrives(&one, 2, &inboxes[1], largest, LARGE)?;
     let begun = Instant::now();
     for number in 0..500 {
         one.send(ReplicaId(3), message(3, number, 10_000).into());
@@ -80,7 +89,7 @@ pub fn cluster<C: Cluster>(mut connect: impl FnMut(ReplicaId) -> C) -> Result<()
 
 /// Sends messages until one arrives.
 fn arrives(
-    from: &mut impl Cluster,
+    from: &impl Cluster,
     to: u64,
     inbox: &Arrived,
     bytes: usize,
@@ -146,11 +155,14 @@ fn as_sent(arrived: &Message, to: u64) -> Message {
 }
 
 #[derive(Default)]
-struct Arrived(Mutex<Vec<Message>>);
+struct Arrived {
+    messages: Mutex<Vec<Message>>,
+    responder: Responder,
+}
 
 impl Arrived {
     fn lock(&self) -> MutexGuard<'_, Vec<Message>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.messages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -160,5 +172,8 @@ impl Deliver for Arrived {
     }
     fn unreachable(&self, _: ReplicaId) {}
     fn refused(&self, _: Refused) {}
+    fn call(&self, request: Bytes) -> Option<Bytes> {
+        Some(self.responder.respond(&request))
+    }
     fn tell(&self, _: &Event) {}
 }

@@ -10,6 +10,7 @@
 //! ```
 
 mod cluster;
+mod requests;
 mod state_machine;
 mod storage;
 

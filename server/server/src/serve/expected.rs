@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use little_raft::Client;
-use little_raft::cluster::Member;
+use little_raft::cluster::{Member, Witness};
 
 use crate::config::{Config, is_same_place};
 
@@ -58,11 +58,11 @@ fn members(config: &Config) -> Vec<Member> {
         .join_at
         .iter()
         .chain(others.map(|it| &it.peer_address));
-    let mut client = Client::new(addresses);
-    if let Some(tls) = &config.peer_tls {
-        client = client.tls(tls.clone());
-    }
+    let client = match &config.peer_tls {
+        Some(tls) => Client::<Witness>::with_tls(addresses, tls.clone()),
+        None => Client::new(addresses),
+    };
     // If nobody answers, the start of the replica says why.
-    let membership = client.members(ASK_TIMEOUT);
+    let membership = client.timeout(ASK_TIMEOUT).members().wait();
     membership.map(|it| it.members).unwrap_or_default()
 }

@@ -287,7 +287,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             unreachable!("it is to be added");
         };
         let (answer, pending) = Answer::new();
-        let request = ChangeRequest::to_join(&newcomer, answer);
+        let request = ChangeRequest {
+            changes: vec![Change::Add(newcomer)],
+            expecting: None,
+            within: little_raft_engine::JOIN_TIMEOUT,
+            awaits_voters: false,
+            answer,
+        };
         self.joins.push(Joining { id, asked, pending });
         self.give(asked, EngineInput::ChangeMembers(Box::new(request)));
     }

@@ -1,0 +1,117 @@
+//! Blocking requests that are retried until their outcome is known.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use little_raft_core::Codec;
+use little_raft_engine::error::ClientError;
+use little_raft_engine::session::{Once, Session};
+
+use super::own_session::OwnSession;
+use super::request::{Failure, Request};
+use super::router::Router;
+use crate::transport::Cluster;
+
+/// The backoff between two attempts.
+pub(super) const PAUSE: Duration = Duration::from_millis(20);
+
+/// The untyped, blocking core of a client. Threads may share it.
+pub(crate) struct BlockingClient {
+    pub(super) router: Router,
+    session: OwnSession,
+}
+
+impl BlockingClient {
+    pub(crate) fn new(
+        cluster: Arc<dyn Cluster>,
+        addresses: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        Self {
+            router: Router::new(cluster, addresses.into_iter().map(Into::into).collect()),
+            session: OwnSession::default(),
+        }
+    }
+
+    /// Proposes an encoded command in the client's session, and returns the encoded response.
+    pub(super) fn propose(&self, command: Bytes, end: Instant) -> Result<Bytes, ClientError> {
+        loop {
+            let once = self.next_key(end)?;
+            let command = command.clone();
+            match self.repeat(&Request::Propose { once, command }, end) {
+                // No attempt was applied.
+                Err(Failure::SessionExpired) => self.session.forget(once),
+                outcome => {
+                    self.session.settle(once);
+                    return Ok(outcome?);
+                }
+            }
+        }
+    }
+
+    /// Returns the session key for a new command, and registers a session if there is none.
+    fn next_key(&self, end: Instant) -> Result<Once, ClientError> {
+        loop {
+            if let Some(once) = self.session.name() {
+                return Ok(once);
+            }
+            if self.session.begin() {
+                let registered = self.repeat(&Request::Register, end);
+                let registered = registered.map_err(ClientError::from).and_then(read);
+                self.session.end(registered.clone().ok().map(Session::new));
+                registered.map_err(|error| match error {
+                    // No command was proposed yet.
+                    ClientError::Unknown(text) => ClientError::Unavailable(text),
+                    error => error,
+                })?;
+            } else if Instant::now() >= end {
+                let text = "the client's session was not registered in time";
+                return Err(ClientError::Unavailable(text.into()));
+            } else {
+                thread::sleep(PAUSE);
+            }
+        }
+    }
+
+    /// Retries an idempotent request until its outcome is known or the deadline has passed.
+    pub(super) fn repeat(&self, request: &Request, end: Instant) -> Result<Bytes, Failure> {
+        let mut may_be_done = false;
+        loop {
+            let failure = match self.router.call(request, end) {
+                Ok(reply) => return Ok(reply),
+                Err(failure) => failure,
+            };
+            may_be_done |= matches!(failure, Failure::Unknown(_));
+            if !failure.is_transient() || Instant::now() >= end {
+                return Err(match may_be_done {
+                    true => Failure::Unknown(failure.to_string()),
+                    false => failure,
+                });
+            }
+            thread::sleep(PAUSE);
+        }
+    }
+}
+
+/// Returns the deadline for a timeout, which may be `Duration::MAX`.
+pub(super) fn after(timeout: Duration) -> Instant {
+    const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+    Instant::now() + timeout.min(YEAR)
+}
+
+pub(super) fn read<T: Codec>(reply: Bytes) -> Result<T, ClientError> {
+    T::from_bytes(reply).map_err(|error| ClientError::Unknown(error.to_string()))
+}
+
+impl From<Failure> for ClientError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Refused(text) => Self::Refused(text),
+            Failure::NotNow(text) => Self::Unavailable(text),
+            Failure::Unknown(text) => Self::Unknown(text),
+            done @ Failure::NoReply(_) => Self::Unknown(done.to_string()),
+            expired @ Failure::SessionExpired => Self::Refused(expired.to_string()),
+        }
+    }
+}

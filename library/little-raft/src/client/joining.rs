@@ -1,0 +1,98 @@
+//! The requests with which a new replica joins a cluster.
+
+use std::io::{self, ErrorKind};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use little_raft_core::Codec;
+use little_raft_engine::JOIN_TIMEOUT;
+use little_raft_engine::error::StartError;
+
+use super::blocking::after;
+use super::request::{About, Failure, Newcomer, Request};
+use super::router::exchange;
+use crate::transport::Cluster;
+
+/// The timeout of the request for a replica's cluster id.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout of a join request, which exceeds that of the membership change.
+const ADD_TIMEOUT: Duration = JOIN_TIMEOUT.saturating_add(Duration::from_secs(5));
+/// The backoff after all addresses have failed.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+/// Returns the id of the cluster at `addresses`, after it has added `newcomer`, if there is one.
+///
+/// Tries each address at least once, and starts no further round after `timeout`. Retries are safe,
+/// because a replica that was already added takes its own place.
+pub(crate) fn join(
+    cluster: &dyn Cluster,
+    addresses: &[String],
+    newcomer: Option<&Newcomer>,
+    timeout: Duration,
+) -> Result<u64, StartError> {
+    let deadline = after(timeout);
+    // A replica's reason is more useful than a connection error, even from an earlier round.
+    let mut rejection = None;
+    loop {
+        let mut errors = Vec::new();
+        for address in addresses {
+            match attempt(cluster, address, newcomer, addresses.len() > 1) {
+                Ok(Ok(cluster_id)) => return Ok(cluster_id),
+                Ok(Err(failure)) => {
+                    let (at, reason) = (address.clone(), failure.to_string());
+                    let error = StartError::NotAccepted { at, reason };
+                    if !failure.is_transient() {
+                        return Err(error);
+                    }
+                    rejection = Some(error);
+                }
+                Err(error) if error.kind() == ErrorKind::Unsupported => {
+                    return Err(StartError::Cluster(error));
+                }
+                Err(error) => errors.push(format!("{address}: {error}")),
+            }
+        }
+        if addresses.is_empty() || Instant::now() >= deadline {
+            return Err(rejection.unwrap_or_else(|| StartError::NobodyToJoin(errors.join(", "))));
+        }
+        thread::sleep(BACKOFF);
+    }
+}
+
+fn attempt(
+    cluster: &dyn Cluster,
+    address: &str,
+    newcomer: Option<&Newcomer>,
+    has_alternatives: bool,
+) -> io::Result<Result<u64, Failure>> {
+    let identify = || call::<About>(cluster, address, &Request::About, IDENTIFY_TIMEOUT);
+    let Some(newcomer) = newcomer else {
+        return Ok(identify()?.map(|about| about.cluster));
+    };
+    // The short timeout keeps an unresponsive host from delaying the other addresses.
+    if has_alternatives {
+        if let Err(failure) = identify()? {
+            return Ok(Err(failure));
+        }
+    }
+    call(
+        cluster,
+        address,
+        &Request::Join(newcomer.clone()),
+        ADD_TIMEOUT,
+    )
+}
+
+fn call<T: Codec>(
+    cluster: &dyn Cluster,
+    address: &str,
+    request: &Request,
+    timeout: Duration,
+) -> io::Result<Result<T, Failure>> {
+    Ok(
+        match exchange(cluster, address, request.encode_with(timeout), timeout)? {
+            Ok(response) => Ok(T::from_bytes(response).map_err(io::Error::other)?),
+            Err(failure) => Err(failure),
+        },
+    )
+}

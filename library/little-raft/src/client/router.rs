@@ -1,0 +1,153 @@
+//! Chooses the replica for each attempt at a request.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use little_raft_core::Codec;
+
+use super::request::{Failure, Request};
+use crate::transport::Cluster;
+
+/// The timeout of one attempt, after which the client leaves a partitioned replica.
+const ATTEMPT: Duration = Duration::from_secs(5);
+/// The additional time that the response may take in transit.
+const TRANSIT: Duration = Duration::from_millis(500);
+/// The timeout of the probe that precedes the first request to a replica.
+const PROBE: Duration = Duration::from_secs(1);
+
+/// Sends requests to one replica until that fails, and then moves on to the next reachable one.
+pub(super) struct Router {
+    cluster: Arc<dyn Cluster>,
+    /// The addresses from the user, which are never forgotten.
+    seeds: Vec<String>,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// All known addresses, in the order in which they are probed.
+    known: VecDeque<String>,
+    current: Option<String>,
+}
+
+impl Router {
+    pub(super) fn new(cluster: Arc<dyn Cluster>, seeds: Vec<String>) -> Self {
+        let state = Mutex::new(State {
+            known: seeds.clone().into(),
+            current: None,
+        });
+        Self {
+            cluster,
+            seeds,
+            state,
+        }
+    }
+
+    /// Makes one attempt at a request.
+    pub(super) fn call(&self, request: &Request, end: Instant) -> Result<Bytes, Failure> {
+        let left = end.saturating_duration_since(Instant::now());
+        let time = left.clamp(Duration::from_millis(1), ATTEMPT);
+        let request = request.encode_with(time);
+        let (bytes, limit) = (request.len(), self.cluster.max_message_bytes());
+        if bytes > limit {
+            let text = format!("request is too large ({bytes} bytes, limit: {limit})");
+            return Err(Failure::Refused(text));
+        }
+        let current = self.lock().current.clone();
+        let address = current.map_or_else(|| self.find_replica(time), Ok)?;
+        let response = exchange(&*self.cluster, &address, request, time + TRANSIT);
+        let at = |text| format!("{address}: {text}");
+        let failure = match response.unwrap_or_else(|error| Err(failure_of(&error))) {
+            Err(Failure::NotNow(text)) => Failure::NotNow(at(text)),
+            Err(Failure::Unknown(text)) => Failure::Unknown(at(text)),
+            reply => return reply,
+        };
+        self.leave(&address);
+        Err(failure)
+    }
+
+    /// Returns the first address that responds to a probe. Because the probe has no effects, a dead
+    /// replica never makes the outcome of the actual request unknown.
+    fn find_replica(&self, time: Duration) -> Result<String, Failure> {
+        let mut errors = Vec::new();
+        let known = self.lock().known.clone();
+        let timeout = PROBE.min(time + TRANSIT);
+        for address in known {
+            let probe = Request::Addresses.encode_with(time);
+            let error = match exchange(&*self.cluster, &address, probe, timeout) {
+                Ok(Ok(members)) => {
+                    self.select(&address, Vec::from_bytes(members).unwrap_or_default());
+                    return Ok(address);
+                }
+                Ok(Err(failure)) => failure.to_string(),
+                Err(error) if error.kind() == ErrorKind::Unsupported => {
+                    return Err(failure_of(&error));
+                }
+                Err(error) => error.to_string(),
+            };
+            errors.push(format!("{address}: {error}"));
+            self.leave(&address);
+        }
+        Err(Failure::NotNow(errors.join(", ")))
+    }
+
+    /// Prefers all other replicas from now on.
+    fn leave(&self, address: &str) {
+        let State { known, current } = &mut *self.lock();
+        current.take_if(|current| current == address);
+        let position = known.iter().position(|it| it == address);
+        if let Some(address) = position.and_then(|position| known.remove(position)) {
+            known.push_back(address);
+        }
+    }
+
+    /// Uses the replica at `address` from now on, and adopts its list of the members' addresses.
+    fn select(&self, address: &str, members: Vec<String>) {
+        let State { known, current } = &mut *self.lock();
+        *current = Some(address.to_owned());
+        known.retain(|it| members.contains(it) || self.seeds.contains(it));
+        for address in members {
+            if !known.contains(&address) {
+                known.push_back(address);
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Router {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(&self.lock().known).finish()
+    }
+}
+
+/// Sends an encoded request, and decodes the response. The outer error means that no running
+/// replica has responded, and its kinds are those of [`Cluster::request`].
+pub(super) fn exchange(
+    cluster: &dyn Cluster,
+    address: &str,
+    request: Bytes,
+    timeout: Duration,
+) -> io::Result<Result<Bytes, Failure>> {
+    let response = cluster.request(address, request, timeout)?;
+    if response.is_empty() {
+        let text = "the replica is not running";
+        return Err(io::Error::new(ErrorKind::ConnectionRefused, text));
+    }
+    Codec::from_bytes(response).map_err(io::Error::other)
+}
+
+fn failure_of(error: &io::Error) -> Failure {
+    let text = error.to_string();
+    match error.kind() {
+        ErrorKind::Unsupported => Failure::Refused(text),
+        ErrorKind::ConnectionRefused => Failure::NotNow(text),
+        _ => Failure::Unknown(text),
+    }
+}

@@ -1,0 +1,48 @@
+//! Adds a replica that requests to join.
+
+use little_raft_core::{ChangeError, Codec, Member};
+use little_raft_engine::error::MembersError;
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{JOIN_TIMEOUT, check_expected, may_be_expected};
+
+use super::Reply;
+use crate::client::request::{Failure, Newcomer};
+use crate::members::MemberChange;
+use crate::replica::Replica;
+
+/// Blocks until `newcomer` is a member, and returns the cluster id. Returns `None` if the replica
+/// is gone.
+pub(super) fn add<M: RawStateMachine>(
+    replica: &dyn Fn() -> Option<Replica<M>>,
+    newcomer: Newcomer,
+) -> Option<Reply> {
+    let status = replica()?.status();
+    let cluster_id = status.cluster_id;
+    if let Some(wanted) = newcomer.cluster.filter(|&wanted| wanted != cluster_id) {
+        let text = format!("it belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
+        return Some(Err(Failure::Refused(text)));
+    }
+    let member = Member {
+        witness: newcomer.witness,
+        ..Member::voter(newcomer.id, newcomer.address)
+    };
+    let change = MemberChange::to_join(member.clone());
+    let changed = replica()?.change_members(change);
+    let added = match changed.wait() {
+        Ok(_) => Ok(()),
+        Err(error) if may_be_expected(&error) => {
+            // The leader has a member with this id, but this replica may be lagging.
+            let status = replica()?.runtime().status.clone();
+            let checked = status.when(move |it| check_expected(&it.members, &member));
+            match checked.wait_timeout(JOIN_TIMEOUT) {
+                Ok(Ok(checked)) => checked.map_err(Failure::Refused),
+                _ => Err(Failure::NotNow("its membership is out of date".into())),
+            }
+        }
+        Err(error @ MembersError::Refused(ChangeError::UnderWay | ChangeError::NoQuorum(_))) => {
+            Err(Failure::NotNow(error.to_string()))
+        }
+        Err(error) => Err(error.into()),
+    };
+    Some(added.map(|()| cluster_id.to_bytes()))
+}

@@ -1,0 +1,118 @@
+//! Checks the optional requests of a transport.
+
+use std::io::ErrorKind;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Condvar, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::{Broken, broken, ensure};
+use crate::transport::Cluster;
+
+const RESPONDS: &str = "`request` returns the bytes of `Inbox::respond`, even before `start`";
+const AT_MOST_ONCE: &str = "a request is delivered at most once";
+const TIMES_OUT: &str = "`request` fails after its timeout";
+const HONEST: &str = "`ConnectionRefused` and `Unsupported` mean that a request was not delivered";
+
+/// The time in which an expected event must occur.
+const DEADLINE: Duration = Duration::from_secs(20);
+/// The request to which the responder replies only once it is released.
+const HANG: &[u8] = b"hang";
+
+/// Responds with the reversed request.
+#[derive(Default)]
+pub(super) struct Responder {
+    calls: AtomicU64,
+    is_released: Mutex<bool>,
+    released: Condvar,
+}
+
+impl Responder {
+    pub(super) fn respond(&self, request: &[u8]) -> Bytes {
+        self.calls.fetch_add(1, Ordering::SeqCst);
+        if request == HANG {
+            let is_released = self.is_released.lock();
+            let is_released = is_released.unwrap_or_else(PoisonError::into_inner);
+            drop(
+                self.released
+                    .wait_timeout_while(is_released, DEADLINE, |it| !*it),
+            );
+        }
+        reversed(request)
+    }
+
+    fn release(&self) {
+        *self
+            .is_released
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = true;
+        self.released.notify_all();
+    }
+
+    fn take_calls(&self) -> u64 {
+        self.calls.swap(0, Ordering::SeqCst)
+    }
+}
+
+fn reversed(bytes: &[u8]) -> Bytes {
+    bytes.iter().rev().copied().collect()
+}
+
+/// Checks the requests from `cluster` to `responder`, unless they are unsupported.
+pub(super) fn check(
+    cluster: &impl Cluster,
+    address: &str,
+    responder: &Responder,
+) -> Result<(), Broken> {
+    // An empty response is valid, and a snapshot chunk takes up to half a message.
+    for length in [100, 0, (cluster.max_message_bytes() / 2).min(1 << 20)] {
+        let request: Bytes = (0..length).map(|it| it as u8).collect();
+        if !round_trip(cluster, address, &request, responder)? {
+            return Ok(());
+        }
+    }
+    let outcome = cluster.request(address, HANG.into(), Duration::from_millis(100));
+    responder.release();
+    let Err(error) = outcome else {
+        return Err(broken(TIMES_OUT, "it waited for a late response"));
+    };
+    check_error_kind(error.kind(), responder.take_calls())
+}
+
+/// Retries a request until it succeeds. Returns `false` if requests are unsupported.
+fn round_trip(
+    cluster: &impl Cluster,
+    address: &str,
+    request: &Bytes,
+    responder: &Responder,
+) -> Result<bool, Broken> {
+    let (begun, mut attempts) = (Instant::now(), 0);
+    loop {
+        attempts += 1;
+        let outcome = cluster.request(address, request.clone(), DEADLINE / 4);
+        let calls = responder.take_calls();
+        let found = || format!("{attempts} requests caused {calls} calls");
+        ensure(calls <= attempts, AT_MOST_ONCE, found)?;
+        let error = match outcome {
+            Ok(response) => {
+                let found = || format!("a response of {} bytes was altered", request.len());
+                return ensure(response == reversed(request), RESPONDS, found).map(|()| true);
+            }
+            Err(error) => error,
+        };
+        check_error_kind(error.kind(), calls)?;
+        if error.kind() == ErrorKind::Unsupported {
+            return Ok(false);
+        }
+        ensure(begun.elapsed() < DEADLINE, RESPONDS, || error.to_string())?;
+        thread::sleep(Duration::from_millis(10));
+    }
+}
+
+fn check_error_kind(kind: ErrorKind, calls: u64) -> Result<(), Broken> {
+    let denies_delivery = matches!(kind, ErrorKind::ConnectionRefused | ErrorKind::Unsupported);
+    let found = || format!("a delivered request failed with {kind:?}");
+    ensure(calls == 0 || !denies_delivery, HONEST, found)
+}

@@ -1,0 +1,325 @@
+//! Joining, clients and repair over a custom transport.
+#![allow(missing_docs)]
+
+mod common;
+
+use std::io::{self, ErrorKind};
+use std::sync::mpsc::{Sender, channel};
+use std::time::Duration;
+use std::{fs, thread};
+
+use common::{BOUND, Bound, Dir, Journal, outcome, stop, timing, until};
+use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId, Role, Witness};
+use little_raft::error::{ClientError, StartError};
+use little_raft::raw::{Bytes, RawStateMachine};
+use little_raft::storage::MemoryStorage;
+use little_raft::{Builder, Client, Cluster, Context, Replica, StateMachine, testing};
+use serde::{Deserialize, Serialize};
+
+const MEMBERS: [(u64, &str); 3] = [(1, "one"), (2, "two"), (3, "three")];
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Counter(u64);
+
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Add(u64),
+    #[serde(skip_deserializing)]
+    Undecodable,
+}
+
+impl StateMachine for Counter {
+    type Command = Command;
+    type Response = u64;
+
+    fn apply(&mut self, command: Command, _: &Context) -> u64 {
+        if let Command::Add(amount) = command {
+            self.0 += amount;
+        }
+        self.0
+    }
+}
+
+/// A link whose requests pass through a function.
+struct Intercepted<C, F>(C, F);
+
+fn intercept<C, F>(link: C, request: F) -> Intercepted<C, F>
+where
+    F: Fn(&C, &str, Bytes, Duration) -> io::Result<Bytes>,
+{
+    Intercepted(link, request)
+}
+
+impl<C: Cluster, F> Cluster for Intercepted<C, F>
+where
+    F: Fn(&C, &str, Bytes, Duration) -> io::Result<Bytes> + Send + Sync + 'static,
+{
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        self.0.start(inbox)
+    }
+
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
+        self.0.send(to, message);
+    }
+
+    fn members_changed(&self, members: &[little_raft::cluster::Member]) {
+        self.0.members_changed(members);
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        self.0.max_message_bytes()
+    }
+
+    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
+        (self.1)(&self.0, address, request, timeout)
+    }
+}
+
+/// Returns a link that reports the address of each failed request.
+fn reporting(link: impl Cluster, failures: Sender<String>) -> impl Cluster {
+    intercept(link, move |link, address, request, timeout| {
+        let response = link.request(address, request, timeout);
+        response.inspect_err(|_| failures.send(address.into()).expect("the test listens"))
+    })
+}
+
+fn without_requests(link: impl Cluster) -> impl Cluster {
+    intercept(link, |_, _, _, _| Err(ErrorKind::Unsupported.into()))
+}
+
+fn builder<M: RawStateMachine>(id: u64, hub: &MemoryCluster) -> Builder<M> {
+    let builder = Replica::builder(id).storage(MemoryStorage::new());
+    builder.cluster(hub.link(id)).timing(timing())
+}
+
+/// Starts a cluster of one replica, at the address "one".
+fn first(hub: &MemoryCluster) -> Replica<Counter> {
+    let builder = builder(1, hub).members([(1, "one")]);
+    let replica = builder.start(Counter::default).expect("it starts");
+    assert_eq!(outcome(replica.propose(Command::Add(1))), Ok(1));
+    replica
+}
+
+fn await_vote<M: RawStateMachine>(replica: &Replica<M>) {
+    let voter = replica.status_when(|status| {
+        let mut members = status.members.iter();
+        members.any(|it| it.id == status.id && it.role == Some(Role::Voter))
+    });
+    outcome(voter).expect("it becomes a voter");
+}
+
+#[test]
+fn replica_and_witness_join_over_a_custom_transport() {
+    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let _first = first(&hub);
+    let witness = builder(2, &hub)
+        .join(["one"])
+        .address("two")
+        .start_witness();
+    let witness = witness.expect("it joins");
+    await_vote(&witness);
+    // Its own address comes from `members`, and a witness handles the request.
+    let third = builder(3, &hub).members([(3, "three")]).join(["two"]);
+    let third = third.start(Counter::default).expect("it joins");
+    await_vote(&third);
+    assert_eq!(outcome(third.read(|counter| counter.0)), Ok(1));
+    let members = third.status().members;
+    let members: Vec<_> = members
+        .iter()
+        .map(|it| (it.address.as_str(), it.witness))
+        .collect();
+    assert_eq!(members, [("one", false), ("two", true), ("three", false)]);
+}
+
+#[test]
+fn join_skips_a_dead_address_and_waits_for_a_late_one() {
+    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let (sender, failures) = channel();
+    let second = builder(2, &hub).cluster(reporting(hub.link(2), sender));
+    let second = second.join(["dead", "one"]).address("two");
+    let joining = thread::spawn(|| second.start(Counter::default));
+    for address in ["dead", "one", "dead", "one"] {
+        assert_eq!(failures.recv_timeout(BOUND).as_deref(), Ok(address));
+    }
+    let builder = builder(1, &hub).members([(1, "one")]);
+    let _first = builder.start(Counter::default).expect("it starts");
+    await_vote(&joining.join().expect("no panic").expect("it joins"));
+}
+
+#[test]
+fn join_fails_after_its_timeout() {
+    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let second = builder(2, &hub).join(["dead", "gone"]).address("two");
+    let second = second.bootstrap(|it| it.join_timeout = Duration::from_millis(50));
+    let error = second.start(Counter::default).expect_err("no member is up");
+    let names_both = |text: &str| text.contains("dead: ") && text.contains("gone: ");
+    assert!(
+        matches!(&error, StartError::NobodyToJoin(text) if names_both(text)),
+        "{error}"
+    );
+}
+
+#[test]
+fn definite_rejection_ends_a_join() {
+    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let _first = first(&hub);
+    let second = |address| {
+        let builder = builder(2, &hub).join(["one"]).address(address);
+        builder.bootstrap(|it| it.join_timeout = Duration::MAX)
+    };
+    let error = second("one")
+        .start(Counter::default)
+        .expect_err("the address is in use");
+    assert!(matches!(error, StartError::NotAccepted { .. }), "{error}");
+    let unsupported = second("two").cluster(without_requests(hub.link(2)));
+    let error = unsupported
+        .start(Counter::default)
+        .expect_err("it cannot send requests");
+    assert!(matches!(error, StartError::Cluster(_)), "{error}");
+}
+
+#[test]
+fn waiting_replica_does_not_request_to_be_added() {
+    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let first = first(&hub);
+    let second = builder(2, &hub).join(["one"]).address("two");
+    let second = second.bootstrap(|it| it.wait_to_be_added = true);
+    let second = second.start(Counter::default).expect("it starts");
+    assert_eq!(second.status().cluster_id, first.status().cluster_id);
+    let client = Client::<Witness>::with_cluster(["one"], hub.link(0));
+    assert_eq!(outcome(client.members()).map(|it| it.members.len()), Ok(1));
+    let members = outcome(client.change_members(MemberChange::new().add(2, "two")));
+    assert!(members.expect("it is added").is_voter(second.id()));
+}
+
+/// The single-threaded executor starts the replica only after the client's calls have returned.
+#[tokio::test]
+async fn client_does_not_block_an_executor() {
+    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let client = Client::<Counter>::with_cluster(["one"], hub.link(0)).timeout(BOUND);
+    let proposals: Vec<_> = (0..100)
+        .map(|_| client.clone().propose(Command::Add(1)))
+        .collect();
+    assert!(!proposals.iter().any(|it| it.is_ready()));
+    let builder = builder(1, &hub).members([(1, "one")]);
+    let _first = builder.start(Counter::default).expect("it starts");
+    let mut totals = Vec::new();
+    for proposal in proposals {
+        totals.push(proposal.await.expect("it is applied"));
+    }
+    totals.sort_unstable();
+    assert_eq!(totals, Vec::from_iter(1..=100));
+    assert_eq!(client.ask_leader("anything").await, Ok(Bytes::new()));
+}
+
+#[test]
+fn client_rejects_an_undecodable_command() {
+    let client = Client::<Counter>::with_cluster(["one"], MemoryCluster::new().link(0));
+    let error = outcome(client.propose(Command::Undecodable));
+    assert!(
+        matches!(error, Err(ClientError::InvalidCommand(_))),
+        "{error:?}"
+    );
+}
+
+#[test]
+fn error_kind_decides_whether_the_outcome_is_unknown() {
+    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let _first = first(&hub);
+    let fail_with = |kind: ErrorKind| {
+        let link = intercept(
+            hub.link(0),
+            move |link, address, request, timeout| match request.ends_with(b"query") {
+                true => Err(kind.into()),
+                false => link.request(address, request, timeout),
+            },
+        );
+        let client = Client::<Counter>::with_cluster(["one"], link);
+        // This also selects the replica, so that no probe runs under the short timeout.
+        outcome(client.members()).expect("the replica responds");
+        let client = client.timeout(Duration::from_millis(100));
+        until("the request leaves the queue in time", || {
+            let error = outcome(client.ask_leader("query")).expect_err("it fails");
+            (error != ClientError::Busy).then_some(error)
+        })
+    };
+    assert!(matches!(
+        fail_with(ErrorKind::ConnectionRefused),
+        ClientError::Unavailable(_)
+    ));
+    assert!(matches!(
+        fail_with(ErrorKind::Unsupported),
+        ClientError::Refused(_)
+    ));
+    assert!(matches!(
+        fail_with(ErrorKind::ConnectionReset),
+        ClientError::Unknown(_)
+    ));
+}
+
+#[test]
+fn lost_state_is_fetched_over_a_custom_transport() {
+    let (_bound, hub, dir) = (
+        Bound::new(),
+        MemoryCluster::new(),
+        Dir::new("custom-repair"),
+    );
+    let start = |id: u64| {
+        let builder = Replica::builder(id).members(MEMBERS).timing(timing());
+        let builder = builder.data_dir(dir.0.join(id.to_string()));
+        builder
+            .cluster(hub.link(id))
+            .start(Journal::default)
+            .expect("it starts")
+    };
+    let [first, second, third] = [1, 2, 3].map(start);
+    // The log no longer has the first commands after three snapshots.
+    for _ in 0..3 {
+        until("a command", || outcome(third.propose("x".into())).ok());
+        outcome(third.take_snapshot()).expect("it is taken");
+    }
+    until("a command", || outcome(third.propose("y".into())).ok());
+    until("the member file", || {
+        dir.0.join("3.member").exists().then_some(())
+    });
+    stop([third]);
+    for snapshot in fs::read_dir(dir.0.join("3/snapshots")).expect("it exists") {
+        fs::remove_file(snapshot.expect("it is listed").path()).expect("it is deleted");
+    }
+    let third = start(3);
+    assert!(third.status().repair.is_some());
+    let commands =
+        |it: &Replica<Journal>| until("a read", || outcome(it.read(|it| it.commands.clone())).ok());
+    assert_eq!(commands(&third), commands(&first));
+    stop([first, second, third]);
+}
+
+#[test]
+fn conformance_check_covers_requests() {
+    type Request = fn(&dyn Cluster, &str, Bytes, Duration) -> io::Result<Bytes>;
+    let check = |request: Request| {
+        let hub = MemoryCluster::new();
+        let link = |id| {
+            intercept(hub.link(id), move |link, to, bytes, time| {
+                request(link, to, bytes, time)
+            })
+        };
+        testing::cluster(["one", "two"], link).map_err(|broken| broken.promise)
+    };
+    assert_eq!(
+        check(|_, _, _, _| Err(ErrorKind::Unsupported.into())),
+        Ok(())
+    );
+    let echoes = check(|_, _, request, _| Ok(request));
+    assert!(echoes.is_err_and(|it| it.contains("returns the bytes")));
+    let duplicates = check(|link, to, request, time| {
+        link.request(to, request.clone(), time)?;
+        link.request(to, request, time)
+    });
+    assert!(duplicates.is_err_and(|it| it.contains("at most once")));
+    let denies_delivery = check(|link, to, request, time| {
+        link.request(to, request, time)?;
+        Err(ErrorKind::ConnectionRefused.into())
+    });
+    assert!(denies_delivery.is_err_and(|it| it.contains("not delivered")));
+}
