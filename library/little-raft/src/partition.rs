@@ -113,3 +113,20 @@ impl Deliver for PartitionedInbox {
         self.inbox.tell(event);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::builtin::MemoryCluster;
+
+    #[test]
+    fn requests_are_forwarded() {
+        let link = Arc::new(MemoryCluster::new().link(1));
+        let cluster = Partition::default().wrap(link);
+        let response = cluster.request("unknown", Bytes::new(), Duration::ZERO);
+        assert_eq!(
+            response.map_err(|it| it.kind()),
+            Err(io::ErrorKind::ConnectionRefused)
+        );
+    }
+}

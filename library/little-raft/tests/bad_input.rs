@@ -217,7 +217,7 @@ fn without_certificate() -> String {
     let client = Client::<Journal>::new([members[0].1.as_str()]);
     let asked = outcome(
         client
-            .timeout(Duration::from_millis(100))
+            .timeout(Duration::from_millis(300))
             .propose("x".into()),
     );
     let commands = outcome(replica.read(|journal| journal.commands.len()));

@@ -241,3 +241,18 @@ fn a_witness_sends_clients_on() {
     let counted = outcome(client.propose("x".into())).expect("another one does it");
     assert_eq!(counted, 1);
 }
+
+/// The client's idle connection is closed, so a request on it would have an unknown outcome.
+#[test]
+fn request_to_a_stopped_replica_is_definitely_not_executed() {
+    let mut group = Group::new("stopped-replica", 1);
+    let client = Client::<Journal>::new([group.address(1)]);
+    assert_eq!(outcome(client.propose("x".into())), Ok(1));
+    group.stop(1);
+    let client = client.timeout(Duration::from_millis(100));
+    let failed = outcome(client.propose("y".into()));
+    assert!(
+        matches!(failed, Err(ClientError::Unavailable(_))),
+        "{failed:?}"
+    );
+}

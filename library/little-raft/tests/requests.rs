@@ -237,11 +237,8 @@ fn error_kind_decides_whether_the_outcome_is_unknown() {
         let client = Client::<Counter>::with_cluster(["one"], link);
         // This also selects the replica, so that no probe runs under the short timeout.
         outcome(client.members()).expect("the replica responds");
-        let client = client.timeout(Duration::from_millis(100));
-        until("the request leaves the queue in time", || {
-            let error = outcome(client.ask_leader("query")).expect_err("it fails");
-            (error != ClientError::Busy).then_some(error)
-        })
+        let client = client.timeout(Duration::from_millis(300));
+        outcome(client.ask_leader("query")).expect_err("it fails")
     };
     assert!(matches!(
         fail_with(ErrorKind::ConnectionRefused),

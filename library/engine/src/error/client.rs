@@ -19,7 +19,7 @@ pub enum ClientError {
     /// It may have been done, or may yet be: look at the state before you try again.
     #[error("it may have been done, or may yet be; {0}")]
     Unknown(String),
-    /// The client's queue is full, or the timeout expired in the queue. The request was not sent.
+    /// The client's queue is full. The request was not sent.
     #[error("the client has too many pending requests; this one was not sent")]
     Busy,
     /// The command cannot be encoded, or its encoding cannot be decoded again. It was not sent.

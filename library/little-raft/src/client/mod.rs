@@ -179,7 +179,7 @@ impl<M: RawStateMachine> Client<M> {
         let job = move || {
             answer.send(match Instant::now() < deadline {
                 true => operation(&client, deadline),
-                false => Err(ClientError::Busy),
+                false => Err(ClientError::Unavailable("it timed out in the queue".into())),
             });
         };
         match self.pool.submit(bytes, Box::new(job)) {
