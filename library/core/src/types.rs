@@ -95,6 +95,8 @@ pub enum EntryKind {
     Wake,
     /// The payload belongs to the agreement to skip an earlier entry, which no state machine could apply.
     Skip,
+    /// The payload determines which version of the state machine is in effect.
+    Version,
 }
 
 /// An entry of the replicated log.

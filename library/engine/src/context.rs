@@ -33,9 +33,10 @@ impl Context {
         }
     }
 
-    pub(crate) fn at(position: Position, time: u64) -> Self {
+    pub(crate) fn at(position: Position, time: u64, version: u32) -> Self {
         Self {
             term: position.term,
+            version,
             ..Self::new(position.index, from_unix_nanos(time))
         }
     }

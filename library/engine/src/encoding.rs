@@ -1,10 +1,12 @@
 //! The conversion of commands, responses and states to bytes.
 
+mod check;
+
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
 
 /// The nesting limit of commands and responses, which keeps decoding within a thread's stack.
 const MESSAGE_DEPTH_MAX: usize = 128;
@@ -45,17 +47,21 @@ impl<T: Serialize + DeserializeOwned> Encoding<T> {
     pub const MESSAGE_PACK: Self = Self {
         encode: |value| {
             let mut bytes = Vec::new();
-            serialize(value, &mut bytes)?;
+            serialize(value, &mut bytes, MESSAGE_DEPTH_MAX)?;
             Ok(bytes.into())
         },
-        decode: |bytes| deserialize(&bytes[..], MESSAGE_DEPTH_MAX),
+        decode: |bytes| {
+            check_depth(bytes, MESSAGE_DEPTH_MAX)?;
+            deserialize(&bytes[..], MESSAGE_DEPTH_MAX)
+        },
     };
 }
 
 /// Writes MessagePack in human-readable mode. Serde buffers tagged, untagged and flattened values,
 /// and always decodes the buffer in that mode, so the compact form of a type such as `SocketAddr`
 /// would not round-trip.
-pub(crate) fn serialize(value: &impl Serialize, out: impl Write) -> io::Result<()> {
+pub(crate) fn serialize(value: &impl Serialize, out: impl Write, depth: usize) -> io::Result<()> {
+    check::check(value, depth).map_err(io::Error::other)?;
     let serializer = rmp_serde::Serializer::new(out).with_struct_map();
     let written = value.serialize(&mut serializer.with_human_readable());
     written.map_err(io::Error::other)
@@ -63,6 +69,18 @@ pub(crate) fn serialize(value: &impl Serialize, out: impl Write) -> io::Result<(
 
 pub(crate) fn deserialize<T: DeserializeOwned>(input: impl Read, depth: usize) -> io::Result<T> {
     let mut deserializer = rmp_serde::Deserializer::new(input).with_human_readable();
-    deserializer.set_max_depth(depth);
+    deserializer.set_max_depth(depth + 1);
     T::deserialize(&mut deserializer).map_err(io::Error::other)
+}
+
+/// Checks the nesting of bytes that may come from a client. The decoder's own limit does not count
+/// enum variants, so a recursive enum could overflow the stack.
+fn check_depth(bytes: &[u8], depth: usize) -> io::Result<()> {
+    // Each level takes at least one byte.
+    if bytes.len() > depth {
+        let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
+        deserializer.set_max_depth(depth + 1);
+        IgnoredAny::deserialize(&mut deserializer).map_err(io::Error::other)?;
+    }
+    Ok(())
 }

@@ -4,6 +4,7 @@ mod leader_timers;
 mod setup;
 mod snapshots;
 mod users;
+mod versions;
 
 use std::mem;
 
@@ -14,6 +15,7 @@ use little_raft_core::{
 };
 
 use self::leader_timers::LeaderTimers;
+use self::versions::VersionReporter;
 use crate::address_changes::AddressChanges;
 use crate::config::EngineConfig;
 use crate::error::Refused;
@@ -65,6 +67,7 @@ pub struct Engine<M: RawStateMachine> {
     applying: u64,
     applied: Applied,
     has_digests: bool,
+    versions: VersionReporter,
 
     address_changes: AddressChanges,
     compaction: Compaction,
@@ -86,6 +89,7 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::ChangeMembers(change) => self.change_members(now, *change),
             EngineInput::TransferLeadership(request) => self.transfer_leadership(now, request),
             EngineInput::Applied(applied) => self.applied(now, applied),
+            EngineInput::Versions(versions) => self.versions_changed(versions),
             EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
             EngineInput::PieceStored(piece) => self.piece_stored(now, piece),
             EngineInput::Reading(to, reading) => self.handle_reading(now, to, reading),
@@ -115,6 +119,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.questions.repeat(now, &mut self.raft);
         }
         self.fire_leader_timers(now);
+        self.report_version_if_due(now);
         if self.address_changes.deadline(&self.raft) <= now.monotonic {
             self.record_address_changes(now);
         }
@@ -130,6 +135,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.changes.send_at(&self.raft),
             self.questions.repeat_at(),
             self.leader_timers_due(),
+            self.next_version_report().map_or(u64::MAX, |(_, at)| at),
             self.address_changes.deadline(&self.raft),
             self.snapshot_sender.deadline(),
         ];
@@ -140,10 +146,12 @@ impl<M: RawStateMachine> Engine<M> {
     pub fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
         let now = self.clock.tick(now);
         self.notice_leader(now);
+        self.propose_initial_version(now);
         self.proposals
             .send(now, &mut self.raft, &mut self.outputs.ended);
         self.changes.send(now, &mut self.raft, &mut self.numbers);
         self.reads.send(now, &mut self.raft);
+        self.request_version_barrier(now);
         self.pass_on_outputs(now);
         self.proposals.note_times(now, &self.raft);
         self.changes.look(now, &self.raft, &mut self.outputs.ended);
@@ -217,6 +225,7 @@ impl<M: RawStateMachine> Engine<M> {
 
     fn applied(&mut self, now: Now, applied: Applied) {
         self.applied = applied;
+        self.proposals.gate.applied(applied.index);
         self.compaction.applied(applied.index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
         self.compaction.skipped = applied.skipped;

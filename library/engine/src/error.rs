@@ -356,6 +356,18 @@ pub enum StopReason {
     /// The state machine reported an error.
     #[error("its state machine failed: {0}")]
     Machine(Arc<str>),
+    /// The cluster version is higher than this binary supports. The replica has applied nothing
+    /// under that version, and continues when it is restarted with a newer binary.
+    #[error(
+        "this binary supports version {binary_version} of the state machine, but the cluster is at \
+         version {cluster_version}; upgrade this replica"
+    )]
+    BinaryTooOld {
+        /// The [version](crate::StateMachine::VERSION) that this binary supports.
+        binary_version: u32,
+        /// The version that is in effect.
+        cluster_version: u32,
+    },
     /// Its state machine is not what a majority's is.
     #[error(
         "at index {index} its state was not the same as that of a majority: members were restored from copies of different \

@@ -8,6 +8,7 @@ use little_raft_core::{Base, Input, Message, ReplicaId};
 use crate::error::{ReadError, Refused, TransferError};
 use crate::machine::applier::Applied;
 use crate::machine::skips::SkipCommand;
+use crate::machine::versions::Versions;
 use crate::pending::Answer;
 use crate::raw::RawStateMachine;
 use crate::snapshots::files::StoredPiece;
@@ -32,6 +33,8 @@ pub enum EngineInput<M: RawStateMachine> {
     TransferLeadership(TransferRequest),
     /// The applier has done a piece of work.
     Applied(Applied),
+    /// The applier has changed the cluster version or the progress of an upgrade.
+    Versions(Versions),
     /// A snapshot was saved, or could not be.
     SnapshotSaved(Result<Base, Arc<str>>),
     /// A piece of a received snapshot was stored, or could not be.

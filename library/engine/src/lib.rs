@@ -67,6 +67,7 @@ pub use machine::retry::Pause;
 pub use machine::sessions::{SessionCommand, Sessions, library_state};
 pub use machine::skips::Agreement;
 pub use machine::skips::SkipCommand;
+pub use machine::versions::Versions;
 pub use outputs::EngineOutputs;
 pub use recorded::{Frame, RecordedRaft, Recording, sum};
 pub use snapshots::files::{FileWork, Files, StoredPiece};

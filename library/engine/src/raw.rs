@@ -65,7 +65,8 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// The encoding of responses, which sessions and clients require.
     const RESPONSE_ENCODING: Option<Encoding<Self::Response>> = None;
 
-    /// The highest version of the state machine that this binary supports.
+    /// The highest version of the state machine that this binary supports. See
+    /// [`StateMachine::VERSION`](crate::StateMachine::VERSION).
     const VERSION: u32 = 0;
 
     /// Applies a committed command. It must be deterministic, and must not panic.
@@ -180,6 +181,11 @@ pub enum Durable {}
 pub trait Kind<M: RawStateMachine> {
     /// Whether the state machine is only a placeholder, because the replica is a witness.
     const IS_WITNESS: bool = false;
+
+    /// Returns [`RawStateMachine::VERSION`]. The simulator overrides it to switch binaries.
+    fn version(_: &M) -> u32 {
+        M::VERSION
+    }
 
     /// Calls [`DurableStateMachine::commit`].
     ///

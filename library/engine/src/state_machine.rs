@@ -40,8 +40,10 @@ const STATE_DEPTH_MAX: usize = 256;
 /// ```
 ///
 /// Commands, responses and the state are encoded as MessagePack with field names. A command that
-/// cannot be decoded again is rejected when it is proposed. To use another encoding or to keep the
-/// state on disk, implement [`RawStateMachine`](raw::RawStateMachine) instead.
+/// cannot be decoded again is rejected when it is proposed. MessagePack cannot distinguish
+/// `Some(None)` or `Some(())` from `None`, so these values fail to encode. So does nesting beyond 128
+/// levels, or 256 in the state. To use another encoding or to keep the state on disk, implement
+/// [`RawStateMachine`](raw::RawStateMachine) instead.
 pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
@@ -49,6 +51,16 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     type Response: Serialize + DeserializeOwned + Send + 'static;
 
     /// The highest version of the state machine that this binary supports.
+    ///
+    /// Increase it with every change that an older binary would handle differently: a new command
+    /// variant or field, or a new behaviour. Until the cluster version reaches it, the new binary
+    /// must behave like the old one, so assign new commands a [`min_version`](Self::min_version)
+    /// and make new behaviour depend on [`Context::version`]. `testing::upgrade` checks this.
+    ///
+    /// A new cluster starts at the version of its first leader. The version rises once all members
+    /// except witnesses are running a binary that supports it, and it never decreases. Replicas can
+    /// be rolled back until then. Afterwards, an older binary refuses to start, or stops as soon as
+    /// it learns the version.
     const VERSION: u32 = 0;
 
     /// Whether each snapshot is decoded before it replaces the log.
@@ -68,6 +80,9 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     fn apply(&mut self, command: Self::Command, context: &Context) -> Self::Response;
 
     /// Returns the lowest [version](Self::VERSION) that can apply `command`.
+    ///
+    /// While the cluster version is lower, proposing the command fails with
+    /// [`UpgradeRequired`](crate::error::ProposeError::UpgradeRequired).
     fn min_version(command: &Self::Command) -> u32 {
         let _ = command;
         0
@@ -193,12 +208,12 @@ impl<M: StateMachine> Snapshot for ClonedState<M> {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         if !M::VERIFY_SNAPSHOTS {
             let mut out = BufWriter::new(out);
-            serialize(&self.0, &mut out)?;
+            serialize(&self.0, &mut out, STATE_DEPTH_MAX)?;
             return out.flush();
         }
         // The log is deleted in favour of this snapshot, so prove first that it is usable.
         let mut bytes = Vec::new();
-        serialize(&self.0, &mut bytes)?;
+        serialize(&self.0, &mut bytes, STATE_DEPTH_MAX)?;
         deserialize::<M>(&bytes[..], STATE_DEPTH_MAX).map_err(|error| {
             io::Error::other(format!("the serialized state cannot be decoded: {error}"))
         })?;

@@ -117,6 +117,7 @@ impl<M: RawStateMachine> Replica<M> {
                 let mut proposal = Submission::new(kind, payload, waiter);
                 (proposal.term, proposal.within) = (options.term, options.within);
                 proposal.stopwatch = stopwatch;
+                proposal.min_version = M::min_version(command);
                 self.runtime().input(EngineInput::Propose(proposal));
             }
             Err(error) => waiter.fail(error),

@@ -209,6 +209,7 @@ impl From<ProposeError> for Failure {
             ProposeError::TooLarge { .. }
             | ProposeError::Settled { .. }
             | ProposeError::InvalidCommand(_)
+            | ProposeError::UpgradeRequired { .. }
             | ProposeError::Skipped
             | ProposeError::NoSessions => Self::Refused(text),
             _ => Self::NotNow(text),

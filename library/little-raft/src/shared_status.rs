@@ -13,6 +13,7 @@ use thiserror::Error;
 
 use self::pace::Pace;
 use crate::clock;
+use little_raft_engine::Versions;
 use little_raft_engine::context::from_unix_nanos;
 use little_raft_engine::error::{Refused, StopReason, TransferError};
 use little_raft_engine::event::Repair;
@@ -53,6 +54,12 @@ pub struct Status {
     pub members: Arc<[Member]>,
     /// The version of the membership: it rises with every change.
     pub members_version: u64,
+    /// The [version](crate::StateMachine::VERSION) of the state machine that is in effect at the
+    /// applied index. A witness applies nothing, so it always reports 0.
+    pub cluster_version: u32,
+    /// The members that keep the cluster version from rising, because they run an older binary or
+    /// are down. It is empty unless some member has reported a higher version.
+    pub upgrade_blockers: Vec<ReplicaId>,
     /// Its timeouts.
     pub timing: Timing,
     /// The timeouts that the group has agreed on, once [set for all](crate::MemberChange::set_timing).
@@ -193,6 +200,8 @@ impl SharedStatus {
             last_matching_digest: 0,
             members: membership.members.clone().into(),
             members_version: membership.version,
+            cluster_version: 0,
+            upgrade_blockers: Vec::new(),
             timing: raft.config().timing,
             group_timing: membership.timing,
             followers: Vec::new(),
@@ -231,6 +240,20 @@ impl SharedStatus {
     pub(crate) fn set_repair(&self, repair: Option<Repair>) {
         self.lock().status.repair = repair;
         self.look_at_conditions();
+    }
+
+    pub(crate) fn set_versions(&self, versions: &Versions) {
+        let (version, blockers) = (versions.cluster(), versions.blockers());
+        let mut inner = self.lock();
+        let status = &mut inner.status;
+        let has_changed =
+            (status.cluster_version, &status.upgrade_blockers) != (version, &blockers);
+        if has_changed && status.stopped.is_none() {
+            (status.cluster_version, status.upgrade_blockers) = (version, blockers);
+            status.revision += 1;
+            drop(inner);
+            self.look_at_conditions();
+        }
     }
 
     pub(crate) fn set_apply_error(&self, error: Option<ApplyError>) {

@@ -45,8 +45,20 @@ fn the_parts_of_the_library_keep_their_promises() {
         TcpCluster::bind(&addresses[&id], &identity, addresses.clone()).expect("it is free")
     };
     testing::cluster(tcp).expect("over TCP");
-    let commands: Vec<Bytes> = (0..50).map(|it| format!("command {it}").into()).collect();
-    testing::state_machine(Journal::default, &commands).expect("the tests' own machine");
+    let commands = (0..50).map(|it| format!("command {it}").into());
+    testing::state_machine(Journal::default, commands).expect("the tests' own machine");
+}
+
+impl PartialEq for Journal {
+    fn eq(&self, other: &Self) -> bool {
+        self.commands == other.commands
+    }
+}
+
+impl std::fmt::Debug for Journal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.commands.fmt(f)
+    }
 }
 
 /// Says that the suite has found this broken promise.
@@ -129,7 +141,15 @@ fn a_cluster_that_alters_messages_is_found() {
 }
 
 /// Answers with the number of machines that were made.
+#[derive(Debug)]
 struct Looks(u64);
+
+/// The number is not part of the state.
+impl PartialEq for Looks {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
 
 impl RawStateMachine for Looks {
     type Kind = InMemory;
@@ -151,7 +171,7 @@ impl RawStateMachine for Looks {
 }
 
 /// Counts, and leaves the count out of its snapshots.
-#[derive(Default)]
+#[derive(Debug, Default, PartialEq)]
 struct Forgets(u64);
 
 impl RawStateMachine for Forgets {
@@ -182,12 +202,12 @@ fn a_state_machine_that_breaks_a_promise_is_found() {
         made.set(made.get() + 1);
         Looks(made.get())
     };
-    let checked = testing::state_machine(looks, &commands);
-    is_found(checked, "on every replica", "one said 1, and another 2");
-    let checked = testing::state_machine(Forgets::default, &commands);
+    let checked = testing::state_machine(looks, commands.clone());
     is_found(
         checked,
-        "a snapshot shows the state",
-        "it said 1, and before 2",
+        "the same responses",
+        "responses differ at command 0: 1 and 2",
     );
+    let checked = testing::state_machine(Forgets::default, commands);
+    is_found(checked, "a snapshot restores", "Forgets(1) and Forgets(0)");
 }

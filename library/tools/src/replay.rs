@@ -24,7 +24,7 @@ impl<M: RawStateMachine> Replay<M> {
         snapshot: impl Read + Send + 'static,
     ) -> io::Result<Self> {
         let stager = M::Kind::stager(&machine).filter(|_| M::Kind::durable(&machine).is_some());
-        let (sessions, ()) = read_with(snapshot, |state| match stager {
+        let (sessions, ()) = read_with(snapshot, |_, state| match stager {
             Some(stager) => machine.restore(&mut Cursor::new(stager.stage(position, state)?)),
             None => machine.restore(state),
         })?;
@@ -34,6 +34,7 @@ impl<M: RawStateMachine> Replay<M> {
         };
         let sessions_max = ApplierConfig::default().sessions_max;
         let state = Replicated::new(machine, at, sessions, sessions_max);
+        state.check_version().map_err(io::Error::other)?;
         let mut replay = Self { state };
         replay.commit()?;
         Ok(replay)
@@ -76,6 +77,11 @@ impl<M: RawStateMachine> Replay<M> {
     /// The time of the last applied command, in nanoseconds since 1970.
     pub fn time(&self) -> u64 {
         self.state.time()
+    }
+
+    /// The cluster version that is in effect after the last applied entry.
+    pub fn cluster_version(&self) -> u32 {
+        self.state.versions().cluster()
     }
 
     /// The state machine.

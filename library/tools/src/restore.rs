@@ -25,7 +25,7 @@ use little_raft_engine::error::StorageError;
 use little_raft_engine::identity::cluster_id;
 use little_raft_engine::raw::{LibraryState, RawStateMachine};
 use little_raft_engine::storage::{Bootstrap, Storage, save};
-use little_raft_engine::{FullSnapshot, Sessions};
+use little_raft_engine::{FullSnapshot, Sessions, Versions};
 
 /// The position after which the log of a restored group begins.
 const BEGIN: Position = Position::new(1, 1);
@@ -39,6 +39,7 @@ pub struct Restoration {
     state: String,
     first_command: Option<Bytes>,
     cluster_id: Option<u64>,
+    versions: Versions,
     /// The position after which the log begins.
     begin: Position,
 }
@@ -61,6 +62,7 @@ impl Restoration {
             state: state.to_string(),
             first_command: None,
             cluster_id: None,
+            versions: Versions::default(),
             begin: BEGIN,
         }
     }
@@ -86,6 +88,15 @@ impl Restoration {
         self
     }
 
+    /// Sets the cluster version at which the backup was taken. Use the same value on all members.
+    ///
+    /// Without it, the cluster starts at the version of its first leader, or at 0 if there is a
+    /// [first command](Self::first_command). [`Replay::restore_group`] keeps the replay's version.
+    pub fn cluster_version(mut self, version: u32) -> Self {
+        self.versions = Versions::starting_at(version);
+        self
+    }
+
     /// The replica whose directory is made.
     pub fn replica(&self) -> ReplicaId {
         self.replica
@@ -104,10 +115,9 @@ impl Restoration {
     /// The position and library state that the state machine must have stored with its state before its replica starts, as if
     /// [`StateMachine::commit`](crate::RawStateMachine::commit) had been called with them.
     pub fn machine_at(&self) -> (Position, LibraryState) {
-        (
-            self.begin,
-            library_state(&self.base(), &Sessions::default()),
-        )
+        let mut sessions = Sessions::default();
+        sessions.versions = self.versions.clone();
+        (self.begin, library_state(&self.base(), &sessions))
     }
 
     fn base(&self) -> Base {
@@ -215,9 +225,10 @@ impl<M: RawStateMachine> Replay<M> {
             begin: Position::new(at.index + 1, at.term + 1),
             ..restoration.clone()
         };
-        // The sessions belong to clients of the old cluster. Only the time goes on.
+        // The sessions belong to clients of the old cluster. Only the time and the version are kept.
         let mut sessions = Sessions::default();
         sessions.tell_time(self.time());
+        sessions.versions = Versions::starting_at(self.cluster_version());
         let mut snapshot = FullSnapshot {
             sessions: sessions.to_bytes(),
             view: self.machine().snapshot().map_err(StorageError::fatal)?,

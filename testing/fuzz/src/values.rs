@@ -163,6 +163,7 @@ fn kind(u: &mut Unstructured<'_>) -> Result<EntryKind> {
         EntryKind::Digest,
         EntryKind::Wake,
         EntryKind::Skip,
+        EntryKind::Version,
     ])?)
 }
 

@@ -135,7 +135,11 @@ pub fn applied(entry: &Entry) -> Option<String> {
         EntryKind::Command | EntryKind::Session => {
             Some(format!("apply {index} {}", payload(&entry.payload)))
         }
-        EntryKind::Noop | EntryKind::Digest | EntryKind::Wake | EntryKind::Skip => None,
+        EntryKind::Noop
+        | EntryKind::Digest
+        | EntryKind::Wake
+        | EntryKind::Skip
+        | EntryKind::Version => None,
         EntryKind::Membership => entry
             .membership()
             .map(|it| format!("apply {index} {}", members(&it))),

@@ -46,6 +46,7 @@ impl<M: RawStateMachine> Engine<M> {
                 ..Applied::default()
             },
             has_digests: false,
+            versions: VersionReporter::default(),
             address_changes: AddressChanges::default(),
             compaction,
             snapshot_sender,

@@ -22,6 +22,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.deadlines
             .add(deadline, submission.waiter.wait().expirable());
         self.events.taken_in(now, submission.given_at);
+        self.propose_initial_version(now);
         let ended = &mut self.outputs.ended;
         self.proposals.add(submission, ended);
         self.proposals.send(now, &mut self.raft, ended);
@@ -60,7 +61,11 @@ impl<M: RawStateMachine> Engine<M> {
         match (self.reads.answered(ticket), index) {
             (Some(task), Ok(index)) => self.reads.await_index(index, task),
             (Some(task), Err(_)) => self.refuse_read(task),
-            (None, _) => {}
+            (None, Ok(index)) => self
+                .proposals
+                .gate
+                .confirmed(ticket, index, self.applied.index),
+            (None, Err(_)) => {}
         }
     }
 

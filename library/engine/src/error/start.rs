@@ -102,6 +102,17 @@ pub enum StartError {
         /// Its problem.
         problem: &'static str,
     },
+    /// The replica's data shows a cluster version that this binary does not support.
+    #[error(
+        "this binary supports version {binary_version} of the state machine, but the cluster is at \
+         version {cluster_version}; upgrade this replica"
+    )]
+    BinaryTooOld {
+        /// The [version](crate::StateMachine::VERSION) that this binary supports.
+        binary_version: u32,
+        /// The version that is in effect.
+        cluster_version: u32,
+    },
     /// The state machine could not be restored.
     #[error("the state machine could not be restored: {0}")]
     Machine(io::Error),

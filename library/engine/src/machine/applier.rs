@@ -15,6 +15,7 @@ use crate::event::Observer;
 use crate::machine::digests::DigestReport;
 use crate::machine::replicated::Replicated;
 use crate::machine::retry::{Pause, Retry};
+use crate::machine::versions::Versions;
 use crate::pending::Answer;
 use crate::raw::RawStateMachine;
 use crate::snapshots::pieces::{FullSnapshot, unless_panicking};
@@ -57,6 +58,8 @@ pub struct Applier<M: RawStateMachine> {
     /// The reads that wait for a snapshot. Set while the next entries are no longer in the log, because a snapshot that
     /// takes their place is about to be installed.
     until_install: Option<Vec<Box<dyn ReadTask<M>>>>,
+    /// The versions that the engine last received.
+    reported_versions: Versions,
     /// Hears what fails.
     pub observer: Option<Observer>,
 }
@@ -157,6 +160,8 @@ pub struct SourceWanted {
 pub struct Done<M: RawStateMachine> {
     /// For the engine.
     pub applied: Option<Applied>,
+    /// The versions, if they have changed. The engine must receive them before `applied`.
+    pub versions: Option<Versions>,
     /// To be done elsewhere: it takes long.
     pub job: Option<Job<M::Snapshot>>,
     /// The follower for which no snapshot could be made.
@@ -190,6 +195,7 @@ impl<M: RawStateMachine> Applier<M> {
             covered: newest.as_ref().map_or(0, |base| base.position.index),
             newest,
             due_bytes: 0,
+            reported_versions: state.versions().clone(),
             received,
             shown: Arc::new(state.position().index.into()),
             state,
@@ -215,6 +221,7 @@ impl<M: RawStateMachine> Applier<M> {
     pub fn run(&mut self, work: ApplyWork<M>) -> Result<Done<M>, StopReason> {
         let mut done = Done {
             applied: None,
+            versions: None,
             job: None,
             source_failed: None,
             answered: None,
@@ -268,6 +275,10 @@ impl<M: RawStateMachine> Applier<M> {
             }
             ApplyWork::Export(export) => export(self),
         }
+        if self.reported_versions != *self.versions() {
+            self.reported_versions = self.versions().clone();
+            done.versions = Some(self.versions().clone());
+        }
         Ok(done)
     }
 
@@ -302,6 +313,11 @@ impl<M: RawStateMachine> Applier<M> {
     /// The last index at which a majority had the same digest as this replica, kept up to date. Zero means none.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.state.last_matching_digest()
+    }
+
+    /// The cluster version, and the progress of an upgrade.
+    pub fn versions(&self) -> &Versions {
+        self.state.versions()
     }
 
     /// The position of the last applied entry.

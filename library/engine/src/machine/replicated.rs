@@ -16,6 +16,7 @@ use crate::machine::digests::{DigestCommand, DigestReport, Digests};
 use crate::machine::retry::{Retry, is_disk_full, is_not_corruption};
 use crate::machine::sessions::{SessionCommand, Sessions};
 use crate::machine::skips::SkipCommand;
+use crate::machine::versions::Versions;
 use crate::raw::RawStateMachine;
 use crate::session::Once;
 use crate::snapshots::pieces::{self, FullSnapshot};
@@ -80,6 +81,27 @@ impl<M: RawStateMachine> Replicated<M> {
     /// The time of the last command, in nanoseconds since 1970.
     pub fn time(&self) -> u64 {
         self.sessions.time()
+    }
+
+    /// The cluster version, and the progress of an upgrade.
+    pub fn versions(&self) -> &Versions {
+        &self.sessions.versions
+    }
+
+    /// Checks that this binary supports the cluster version.
+    ///
+    /// # Errors
+    /// If it is too old. The state must not be used then.
+    pub fn check_version(&self) -> Result<(), StopReason> {
+        let cluster_version = self.versions().cluster();
+        let binary_version = M::Kind::version(&self.machine);
+        if cluster_version > binary_version {
+            return Err(StopReason::BinaryTooOld {
+                binary_version,
+                cluster_version,
+            });
+        }
+        Ok(())
     }
 
     /// The time of the state machine's timer, in nanoseconds since 1970.
@@ -163,6 +185,7 @@ impl<M: RawStateMachine> Replicated<M> {
         };
         let restored = self.retry.run(new.index, is_disk_full, restore);
         self.sessions = restored.map_err(machine_failed)??;
+        self.check_version()?;
         self.at = base.clone();
         self.digests.forget();
         self.commit()
@@ -187,6 +210,9 @@ impl<M: RawStateMachine> Replicated<M> {
                 format!("the command at {new} is not what was proposed: its checksum differs; replace this replica's data from its peers").into(),
             ));
         }
+        let decoded = self.sessions.versions.apply(entry);
+        decoded.ok_or_else(|| unreadable("membership or version", new))?;
+        self.check_version()?;
         self.at.advance(new);
         if entry.kind != EntryKind::Digest {
             self.digests.state_changed();
@@ -196,7 +222,7 @@ impl<M: RawStateMachine> Replicated<M> {
             return Ok(Some(Err(ProposeError::Skipped)));
         }
         Ok(match entry.kind {
-            EntryKind::Noop => None,
+            EntryKind::Noop | EntryKind::Version => None,
             EntryKind::Membership => {
                 let membership = entry.membership();
                 self.at.membership = membership.ok_or_else(|| unreadable("membership", new))?;
@@ -211,7 +237,8 @@ impl<M: RawStateMachine> Replicated<M> {
                 let time = self.sessions.tell_time(entry.time);
                 // Another one may have come for the same time.
                 if self.wake_at().is_some_and(|at| at <= time) {
-                    self.machine.wake(&Context::at(new, time));
+                    let context = Context::at(new, time, self.versions().cluster());
+                    self.machine.wake(&context);
                 }
                 None
             }
@@ -231,7 +258,8 @@ impl<M: RawStateMachine> Replicated<M> {
         entry: &LogEntry,
         payload: &Bytes,
     ) -> Result<M::Response, StopReason> {
-        let context = Context::at(entry.position, self.sessions.tell_time(entry.time));
+        let time = self.sessions.tell_time(entry.time);
+        let context = Context::at(entry.position, time, self.versions().cluster());
         let attempt = || {
             self.applying = Some(EntryId::of(entry));
             let command = (M::COMMAND_ENCODING.decode)(payload).map_err(needs_upgrade);

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use little_raft_core::{Base, Codec, DecodeError, codec_enum, codec_struct};
 
 use crate::error::ProposeError;
+use crate::machine::versions::Versions;
 use crate::raw::LibraryState;
 use crate::session::Once;
 
@@ -41,6 +42,8 @@ pub struct Sessions {
     time: u64,
     /// The entries that were skipped, in the order of the log. Each needs an operator's command, so they are few.
     skipped: Vec<Skipped>,
+    /// The cluster version.
+    pub versions: Versions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -211,6 +214,7 @@ impl Codec for Sessions {
         self.by_id.encode(out);
         self.time.encode(out);
         self.skipped.encode(out);
+        self.versions.encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -218,6 +222,7 @@ impl Codec for Sessions {
         Ok(Self {
             time: Codec::decode(input)?,
             skipped: Codec::decode(input)?,
+            versions: Codec::decode(input)?,
             by_use: by_id.iter().map(|(id, known)| (known.used, *id)).collect(),
             bytes: by_id.values().map(Known::bytes).sum(),
             by_id,

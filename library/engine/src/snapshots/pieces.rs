@@ -6,10 +6,10 @@ use bytes::Bytes;
 use little_raft_core::Codec;
 
 use crate::machine::sessions::Sessions;
-use crate::raw::{RawStateMachine, Snapshot};
+use crate::raw::{Kind, RawStateMachine, Snapshot};
 
 /// How a stream begins: what it is, and in which version.
-const MAGIC: [u8; 4] = *b"LRS2";
+const MAGIC: [u8; 4] = *b"LRS3";
 /// How long its checksum is, at the very end.
 pub const TRAILER_BYTES: usize = 4;
 const COPY_BYTES: usize = 256 << 10;
@@ -40,13 +40,21 @@ impl<V: Snapshot> Snapshot for FullSnapshot<V> {
 
 /// Brings the machine to what a [`FullSnapshot`] was made of, and gives the sessions.
 ///
+/// If the cluster version in the sessions is too high, the state machine is left unchanged, and the
+/// caller must not continue.
+///
 /// # Errors
 /// If the stream is damaged or of another version, and those of stream and machine. The machine must not be used then.
 pub fn restore<M: RawStateMachine>(
     machine: &mut M,
     stream: impl Read + Send + 'static,
 ) -> io::Result<Sessions> {
-    let (sessions, ()) = read_with(stream, |state| machine.restore(state))?;
+    let (sessions, ()) = read_with(stream, |sessions, state| {
+        if sessions.versions.cluster() > M::Kind::version(machine) {
+            return Ok(());
+        }
+        machine.restore(state)
+    })?;
     Ok(sessions)
 }
 
@@ -55,11 +63,11 @@ pub fn restore<M: RawStateMachine>(
 /// If the stream fails, its error is returned unchanged.
 pub fn read_with<T>(
     stream: impl Read + Send + 'static,
-    read: impl FnOnce(&mut dyn Read) -> io::Result<T>,
+    read: impl FnOnce(&Sessions, &mut dyn Read) -> io::Result<T>,
 ) -> io::Result<(Sessions, T)> {
     let mut stream = TrailerReader::new(Box::new(stream));
     let parsed = read_sessions(&mut stream).and_then(|sessions| {
-        let state = read(&mut stream)?;
+        let state = read(&sessions, &mut stream)?;
         stream.verify()?;
         Ok((sessions, state))
     });
@@ -333,7 +341,7 @@ mod tests {
     #[test]
     fn read_error_is_not_reported_as_corruption() {
         for stream in failing_streams(io::ErrorKind::TimedOut) {
-            let parsed = read_with(stream, |state| {
+            let parsed = read_with(stream, |_, state| {
                 io::copy(state, &mut io::sink()).map_err(|_| invalid("corrupted"))
             });
             let error = parsed.expect_err("the stream fails");

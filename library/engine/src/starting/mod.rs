@@ -4,3 +4,4 @@ pub(crate) mod missing_state;
 pub(crate) mod opened;
 pub(crate) mod recovery;
 pub(crate) mod start;
+mod version;

@@ -10,6 +10,7 @@ use crate::error::{StartError, StorageError};
 use crate::machine::sessions::Sessions;
 use crate::raw::RawStateMachine;
 use crate::snapshots::pieces;
+use crate::starting::version;
 use crate::storage::{Opened, SnapshotFiles};
 
 /// The position from which a replica continues.
@@ -48,6 +49,7 @@ pub fn recover<M: RawStateMachine>(
         });
     }
     let own = own_base(machine, &restored.base)?;
+    version::check(own.1.versions.cluster(), M::Kind::version(machine))?;
     let (at, sessions) = match snapshot_needed(machine, &own.0, opened) {
         true => restore_newest(machine, opened, files)?.unwrap_or(own),
         false => own,
@@ -160,6 +162,7 @@ fn restore_newest<M: RawStateMachine>(
         }
         restored => restored.map_err(StartError::Machine)?,
     };
+    version::check(sessions.versions.cluster(), M::Kind::version(machine))?;
     M::Kind::commit(machine, base.position, &library_state(base, &sessions))
         .map_err(StartError::Machine)?;
     Ok(Some((base.clone(), sessions)))

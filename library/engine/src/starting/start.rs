@@ -13,8 +13,8 @@ use crate::machine::applier::{Applier, ApplierConfig};
 use crate::machine::replicated::Replicated;
 use crate::raw::RawStateMachine;
 use crate::snapshots::files::Files;
-use crate::starting::opened;
 use crate::starting::recovery::{Recovery, newest_membership, recover};
+use crate::starting::{opened, version};
 use crate::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Storage};
 
 /// A replica whose storage is open, and whose machine is at what is remembered.
@@ -65,6 +65,9 @@ impl Opening {
         if let Some(reset) = recovery.reset.take() {
             storage.append(&[reset])?;
         }
+        if !M::Kind::IS_WITNESS {
+            version::check_log(&recovery, &*storage.reader(), M::Kind::version(machine))?;
+        }
         Ok(Self {
             storage,
             snapshots,
@@ -103,6 +106,8 @@ impl Opening {
         if machine.digest().is_some() {
             engine.compare_digests();
         }
+        engine.support_version(M::Kind::version(&machine));
+        engine.versions_changed(sessions.versions.clone());
         let (reader, snapshots) = (self.storage.reader(), self.snapshots);
         let state = Replicated::new(machine, at, sessions, applier.sessions_max);
         Ok(Begun {

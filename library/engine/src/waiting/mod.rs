@@ -10,3 +10,4 @@ pub(crate) mod questions;
 pub(crate) mod reads;
 pub(crate) mod submission;
 mod timed;
+pub(crate) mod version_gate;

@@ -28,6 +28,7 @@ use crate::waiting::ended::EndedWaits;
 use crate::waiting::numbers::Numbers;
 use crate::waiting::submission::Submission;
 use crate::waiting::timed::TimedEntries;
+use crate::waiting::version_gate::VersionGate;
 use crate::{RETRY, after};
 
 /// The commands that are not committed yet. `sent` and then `unsent` have them in the order of the calls.
@@ -46,6 +47,8 @@ pub struct Proposals<R> {
     /// When a no-op is sent, if the last attempt is not in this replica's log by then.
     noop_at: u64,
     timed: TimedEntries,
+    /// Holds back the first unsent command, and with it all later ones.
+    pub(crate) gate: VersionGate,
 }
 
 struct Attempt<R> {
@@ -68,11 +71,12 @@ impl<R: Send + 'static> Proposals<R> {
             retry_at: 0,
             noop_at: 0,
             timed: TimedEntries::default(),
+            gate: VersionGate::default(),
         }
     }
 
     /// Takes in a user's command, unless too much waits. One always fits.
-    pub fn add(&mut self, submission: Submission<R>, ended: &mut EndedWaits) {
+    pub fn add(&mut self, mut submission: Submission<R>, ended: &mut EndedWaits) {
         let is_full = self.bytes > 0 && self.bytes + submission.bytes() > self.bytes_max;
         self.bytes += submission.bytes();
         if is_full {
@@ -82,6 +86,7 @@ impl<R: Send + 'static> Proposals<R> {
             .waiter
             .wait()
             .set_timeout_error(ProposeError::NoLeader);
+        self.gate.arrive(&mut submission);
         self.unsent.push_back(submission);
     }
 
@@ -89,10 +94,15 @@ impl<R: Send + 'static> Proposals<R> {
     pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, ended: &mut EndedWaits) {
         while self.send_at(raft) <= now.monotonic {
             self.term = raft.term();
-            let Some(submission) = self.unsent.pop_front() else {
+            let next = self.has_sendable().then(|| self.unsent.pop_front());
+            let Some(submission) = next.flatten() else {
                 self.propose(now, raft, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
                 return;
             };
+            if let Some(error) = self.gate.rejection(&submission) {
+                self.fail(submission, error, ended);
+                continue;
+            }
             if let Some(wanted) = submission.term.filter(|wanted| *wanted != self.term) {
                 let current = self.term;
                 self.fail(
@@ -130,13 +140,24 @@ impl<R: Send + 'static> Proposals<R> {
         };
         if raft.leader().is_none() || !last.is_none_or(may_follow) {
             u64::MAX
-        } else if !self.unsent.is_empty() {
+        } else if self.has_sendable() {
             self.retry_at
         } else if last.is_some_and(|last| last.index.is_none()) {
             self.noop_at
         } else {
             u64::MAX
         }
+    }
+
+    fn has_sendable(&self) -> bool {
+        self.unsent.front().is_some_and(|it| !self.gate.holds(it))
+    }
+
+    /// Returns whether the next command waits for a version barrier that was not requested yet.
+    pub fn needs_version_barrier(&self) -> bool {
+        self.unsent
+            .front()
+            .is_some_and(|it| self.gate.needs_barrier(it))
     }
 
     /// Gives a proposal to the algorithm, to follow the last attempt. Returns its number.

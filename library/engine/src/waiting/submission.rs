@@ -21,6 +21,10 @@ pub struct Submission<R> {
     pub checksum: u32,
     /// Only the leader of this term may append it.
     pub term: Option<u64>,
+    /// The lowest cluster version at which it may be appended.
+    pub min_version: u32,
+    /// The last version barrier that was requested before it arrived.
+    pub(super) previous_barrier: u64,
     /// How long its wait may take, if not as long as all others.
     pub within: Option<Duration>,
     /// When the user gave it, on the monotonic clock, if that is known.
@@ -44,6 +48,8 @@ impl<R> Submission<R> {
             checksum: crc32c::crc32c(&payload),
             payload,
             term: None,
+            min_version: 0,
+            previous_barrier: 0,
             within: None,
             given_at: None,
             stopwatch: None,

@@ -179,6 +179,7 @@ impl<M: RawStateMachine> Runtime<M> {
         runtime
             .status
             .set_repair(mark.as_ref().and_then(MarkKeeper::last_repair));
+        runtime.status.set_versions(applier.versions());
         let inbox = Inbox::new(runtime.clone());
         cluster.start(inbox).map_err(StartError::Cluster)?;
         let cluster = Arc::new(Mutex::new(cluster));
@@ -346,6 +347,6 @@ fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>) {
         EngineInput::TransferLeadership(request) => drop(request),
         EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::PieceStored(_) => {}
         EngineInput::Reading(..) | EngineInput::Found(..) | EngineInput::Refused(_) => {}
-        EngineInput::Skip(_) | EngineInput::Raft(_) => {}
+        EngineInput::Skip(_) | EngineInput::Versions(_) | EngineInput::Raft(_) => {}
     }
 }

@@ -207,6 +207,10 @@ fn report<M: RawStateMachine>(
     snapshots: &Arc<dyn SnapshotFiles>,
     done: Done<M>,
 ) {
+    if let Some(versions) = done.versions {
+        runtime.status.set_versions(&versions);
+        runtime.inbox.push(EngineInput::Versions(versions));
+    }
     if let Some(applied) = done.applied {
         runtime.inbox.push(EngineInput::Applied(applied));
     }

@@ -12,12 +12,14 @@
 mod cluster;
 mod state_machine;
 mod storage;
+mod upgrade;
 
 use thiserror::Error;
 
 pub use cluster::cluster;
 pub use state_machine::state_machine;
 pub use storage::storage;
+pub use upgrade::upgrade;
 
 /// A promise that was not kept.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

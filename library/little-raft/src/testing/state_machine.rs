@@ -1,110 +1,169 @@
-//! Checks a state machine.
+//! The conformance check of a state machine.
 
 use std::fmt::Debug;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-
-use super::{Broken, broken, ensure};
 use little_raft_engine::Context;
-use little_raft_engine::context::from_unix_nanos;
 use little_raft_engine::raw::{RawStateMachine, Snapshot};
 
-const DETERMINISTIC: &str =
-    "the same commands give the same answers and the same state, on every replica";
-const OWNED: &str =
-    "a snapshot shows the state as it was when it was taken, whatever is applied meanwhile";
-const WHOLE: &str = "`restore` gives back the whole state that `write_to` wrote";
-const CODEC: &str = "`response_codec` gives back the response that it was given";
-/// The time between two commands, in nanoseconds.
-const STEP: u64 = 1_000_000_000;
+use super::{Broken, broken, ensure};
 
-/// Checks a state machine with these commands: that it's deterministic, that its snapshots are whole, and that responses can be
-/// stored. `new` makes an empty one.
+const DETERMINISTIC: &str = "the same commands produce the same responses and the same state";
+const SNAPSHOT: &str = "a snapshot restores the complete state at the time it was taken";
+const COMMANDS: &str = "every command can be encoded, decoded and applied";
+const RESPONSES: &str = "a response is unchanged by encoding and decoding";
+
+/// Checks that a state machine is deterministic, that its snapshots are complete, and that its
+/// commands and responses survive encoding. `factory` returns the initial state.
 ///
-/// Give it some hundred commands, also ones that fail. The simulator (`littleraft-sim`) finds more, with crashes and random commands.
+/// States and responses are compared with `==`, so `PartialEq` must cover all replicated data. A
+/// state machine that stores its state on disk can implement it by comparing digests.
+///
+/// Pass a few hundred commands, including invalid ones. The simulator (`littleraft-sim`) also tests
+/// crashes and network faults.
 ///
 /// ```
-/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-/// # fn main() {
-/// # let _ = leader;
-/// let commands = ["+", "", "+++"].map(Into::into);
-/// little_raft::testing::state_machine(Counter::default, &commands).unwrap();
-/// # }
+/// use std::collections::HashSet;
+///
+/// use little_raft::{Context, StateMachine, testing};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// struct Set(HashSet<u32>);
+///
+/// impl StateMachine for Set {
+///     type Command = u32;
+///     type Response = bool;
+///
+///     fn apply(&mut self, value: u32, _: &Context) -> bool {
+///         self.0.insert(value)
+///     }
+/// }
+///
+/// testing::state_machine(Set::default, [1, 2, 1]).unwrap();
 /// ```
 ///
 /// # Errors
-/// The first promise that it breaks.
-pub fn state_machine<M: RawStateMachine<Response: Debug>>(
-    new: impl Fn() -> M,
-    commands: &[Bytes],
-) -> Result<(), Broken> {
-    let (mut one, mut other) = (new(), new());
-    for (index, command) in commands.iter().enumerate() {
-        check_codec::<M>(&new, &commands[..=index])?;
-        let view = one.snapshot();
-        let mut view = view.map_err(|error| broken(OWNED, format!("there was none: {error}")))?;
-        let digest = one.digest();
-        let said = apply(&mut one, index, command);
-        let said_there = apply(&mut other, index, command);
-        let found = || format!("one said {said}, and another {said_there}, to command {index}");
-        ensure(said == said_there, DETERMINISTIC, found)?;
-        let found = || format!("the digests differ after command {index}");
-        ensure(one.digest() == other.digest(), DETERMINISTIC, found)?;
-        // The view is written late, and by a replica that has another state.
-        let mut restored = restore(&new, &mut view)?;
-        let found = || format!("the digest of the state before command {index} is another");
-        ensure(restored.digest() == digest, OWNED, found)?;
-        let said_later = apply(&mut restored, index, command);
-        let found = || format!("it said {said_later}, and before {said}, to command {index}");
-        ensure(said_later == said, OWNED, found)?;
-        let found = || format!("the digest after command {index} is another");
-        ensure(restored.digest() == one.digest(), WHOLE, found)?;
-        ensure(restored.wake_at() == one.wake_at(), WHOLE, || {
-            format!("`wake_at` is another after command {index}")
-        })?;
+/// Returns the first violated requirement.
+pub fn state_machine<M>(
+    factory: impl Fn() -> M,
+    commands: impl IntoIterator<Item = M::Command>,
+) -> Result<(), Broken>
+where
+    M: RawStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
+{
+    let (mut one, mut other) = (factory(), factory());
+    for (number, command) in commands.into_iter().enumerate() {
+        let step = Step::new::<M>(number, &command, M::VERSION)?;
+        let mut snapshot = snapshot(&one, SNAPSHOT)?;
+        let response = step.apply(&mut one, COMMANDS)?;
+        // The snapshot is written after the state has changed, as it is in a replica.
+        let mut restored = restore(factory(), &mut snapshot, SNAPSHOT)?;
+        step.compare_states(SNAPSHOT, &other, &restored)?;
+        for (machine, promise) in [(&mut other, DETERMINISTIC), (&mut restored, SNAPSHOT)] {
+            let other_response = step.apply(machine, COMMANDS)?;
+            step.compare(promise, "responses", &response, &other_response)?;
+            step.compare_states(promise, &one, machine)?;
+        }
+        if let Some(encoding) = M::RESPONSE_ENCODING {
+            let decoded = (encoding.encode)(&response).and_then(|it| (encoding.decode)(&it));
+            let decoded = decoded.map_err(|error| step.failed(RESPONSES, error))?;
+            step.compare(RESPONSES, "responses", &response, &decoded)?;
+        }
     }
-    Ok(())
-}
-
-/// Applies a command, and what time alone changes after it.
-fn apply<M: RawStateMachine<Response: Debug>>(
-    machine: &mut M,
-    at: usize,
-    command: &Bytes,
-) -> String {
-    let context = Context::new(at as u64 + 1, from_unix_nanos((at as u64 + 1) * STEP));
-    let response = (M::COMMAND_ENCODING.decode)(command).and_then(|it| machine.apply(it, &context));
-    if machine.wake_at().is_some_and(|at| at <= context.time) {
-        machine.wake(&context);
-    }
-    format!("{response:?}")
-}
-
-fn restore<M: RawStateMachine>(new: impl Fn() -> M, view: &mut M::Snapshot) -> Result<M, Broken> {
-    let mut bytes = Vec::new();
-    let written = view.write_to(&mut bytes);
-    written.map_err(|error| broken(WHOLE, format!("it can't be written: {error}")))?;
-    let mut restored = new();
-    let read = restored.restore(&mut &bytes[..]);
-    read.map_err(|error| broken(WHOLE, format!("it can't be read: {error}")))?;
-    Ok(restored)
-}
-
-/// Checks the response to the last of these commands.
-fn check_codec<M: RawStateMachine<Response: Debug>>(
-    new: impl Fn() -> M,
-    commands: &[Bytes],
-) -> Result<(), Broken> {
-    let (Some(codec), Some(last)) = (M::RESPONSE_ENCODING, commands.last()) else {
-        return Ok(());
-    };
-    let context = Context::new(1, from_unix_nanos(STEP));
-    let response = (M::COMMAND_ENCODING.decode)(last).and_then(|it| new().apply(it, &context));
-    let response = response.map_err(|error| broken(CODEC, error))?;
-    let said = format!("{response:?}");
-    let kept = (codec.encode)(&response).and_then(|it| (codec.decode)(&it));
-    let kept = kept.ok().map(|kept| format!("{kept:?}"));
-    ensure(kept.as_ref() == Some(&said), CODEC, || {
-        format!("it made {kept:?} of {said}")
+    let restored = restore(factory(), &mut snapshot(&one, SNAPSHOT)?, SNAPSHOT)?;
+    ensure(restored == one, SNAPSHOT, || {
+        format!("the final states differ: {one:?} and {restored:?}")
     })
+}
+
+/// An encoded command and the context in which it is applied.
+#[derive(Clone)]
+pub(super) struct Step {
+    number: usize,
+    pub(super) command: Bytes,
+    context: Context,
+}
+
+impl Step {
+    /// Encodes the command with this zero-based number. Commands are one second apart.
+    pub(super) fn new<M: RawStateMachine>(
+        number: usize,
+        command: &M::Command,
+        version: u32,
+    ) -> Result<Self, Broken> {
+        let index = number as u64 + 1;
+        let mut context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
+        context.version = version;
+        let command = (M::COMMAND_ENCODING.encode)(command)
+            .map_err(|error| broken(COMMANDS, format!("command {number} fails: {error}")))?;
+        Ok(Self {
+            number,
+            command,
+            context,
+        })
+    }
+
+    /// Applies the command, and then the timer if it is due.
+    pub(super) fn apply<M: RawStateMachine>(
+        &self,
+        machine: &mut M,
+        promise: &'static str,
+    ) -> Result<M::Response, Broken> {
+        let command = (M::COMMAND_ENCODING.decode)(&self.command);
+        let response = command.and_then(|command| machine.apply(command, &self.context));
+        let response = response.map_err(|error| self.failed(promise, error))?;
+        if machine.wake_at().is_some_and(|at| at <= self.context.time) {
+            machine.wake(&self.context);
+        }
+        Ok(response)
+    }
+
+    pub(super) fn failed(&self, promise: &'static str, error: std::io::Error) -> Broken {
+        broken(promise, format!("command {} fails: {error}", self.number))
+    }
+
+    pub(super) fn compare<T: PartialEq + Debug>(
+        &self,
+        promise: &'static str,
+        what: &str,
+        one: &T,
+        other: &T,
+    ) -> Result<(), Broken> {
+        let number = self.number;
+        ensure(one == other, promise, || {
+            format!("the {what} differ at command {number}: {one:?} and {other:?}")
+        })
+    }
+
+    fn compare_states<M>(&self, promise: &'static str, one: &M, other: &M) -> Result<(), Broken>
+    where
+        M: RawStateMachine + PartialEq + Debug,
+    {
+        self.compare(promise, "states", one, other)?;
+        self.compare(promise, "digests", &one.digest(), &other.digest())?;
+        self.compare(promise, "timers", &one.wake_at(), &other.wake_at())
+    }
+}
+
+pub(super) fn snapshot<M: RawStateMachine>(
+    machine: &M,
+    promise: &'static str,
+) -> Result<M::Snapshot, Broken> {
+    let snapshot = machine.snapshot();
+    snapshot.map_err(|error| broken(promise, format!("taking a snapshot fails: {error}")))
+}
+
+pub(super) fn restore<M: RawStateMachine>(
+    mut machine: M,
+    snapshot: &mut impl Snapshot,
+    promise: &'static str,
+) -> Result<M, Broken> {
+    let mut bytes = Vec::new();
+    let written = snapshot.write_to(&mut bytes);
+    written.map_err(|error| broken(promise, format!("writing a snapshot fails: {error}")))?;
+    let read = machine.restore(&mut &bytes[..]);
+    read.map_err(|error| broken(promise, format!("restoring a snapshot fails: {error}")))?;
+    Ok(machine)
 }

@@ -1,0 +1,77 @@
+//! Proposes the entries that determine the cluster version. `machine/versions.rs` has the rules.
+
+use little_raft_core::{Codec, EntryKind, Now, State};
+
+use super::Engine;
+use crate::after;
+use crate::machine::versions::{Report, VersionCommand, Versions};
+use crate::raw::RawStateMachine;
+
+/// What this replica supports, and what it has proposed about that.
+#[derive(Default)]
+pub(super) struct VersionReporter {
+    /// The highest version that this binary supports.
+    binary: u32,
+    applied: Versions,
+    /// The last term in which this replica, as leader, considered setting the initial version.
+    initial_term: u64,
+    /// The last report, and the time at which it is considered lost.
+    proposed: Option<(Report, u64)>,
+}
+
+impl<M: RawStateMachine> Engine<M> {
+    /// Sets the highest version that this binary supports.
+    pub(crate) fn support_version(&mut self, version: u32) {
+        self.versions.binary = version;
+    }
+
+    pub(crate) fn versions_changed(&mut self, versions: Versions) {
+        self.proposals.gate.version = versions.cluster();
+        self.versions.applied = versions;
+    }
+
+    /// Lets a new leader set the version of a new cluster. It must be called before the leader
+    /// appends a proposal or sends a message.
+    pub(super) fn propose_initial_version(&mut self, now: Now) {
+        let (reporter, raft) = (&mut self.versions, &self.raft);
+        if reporter.binary == 0 || reporter.initial_term == raft.term() {
+            return;
+        }
+        if raft.state() == State::Leader {
+            reporter.initial_term = raft.term();
+            // A membership entry has fixed the version, even if it is not applied here yet.
+            if reporter.applied.is_unset() && raft.membership().version == 1 {
+                let command = VersionCommand::Initial(reporter.binary);
+                self.propose_own(now, EntryKind::Version, command.to_bytes());
+            }
+        }
+    }
+
+    /// Returns the report that the log lacks from this replica, and when to propose it.
+    pub(super) fn next_version_report(&self) -> Option<(Report, u64)> {
+        let (reporter, config) = (&self.versions, self.raft.config());
+        let applied = &reporter.applied;
+        let report = applied.missing_report(config.id, config.directory_id, reporter.binary)?;
+        // After a restart, the replica replays states that are long out of date.
+        let is_current = self.raft.term_at(self.applied.index) == Some(self.raft.term());
+        let repeated = reporter.proposed.filter(|(last, _)| *last == report);
+        (is_current && self.raft.leader().is_some()).then(|| repeated.unwrap_or((report, 0)))
+    }
+
+    pub(super) fn report_version_if_due(&mut self, now: Now) {
+        let next = self.next_version_report();
+        if let Some((report, _)) = next.filter(|(_, at)| *at <= now.monotonic) {
+            self.versions.proposed = Some((report, after(now, self.raft.config().timing.election)));
+            let command = VersionCommand::Report(report);
+            self.propose_own(now, EntryKind::Version, command.to_bytes());
+        }
+    }
+
+    /// Requests a read index if the next proposal waits for one.
+    pub(super) fn request_version_barrier(&mut self, now: Now) {
+        if self.raft.leader().is_some() && self.proposals.needs_version_barrier() {
+            let ticket = self.reads.ask(now, &mut self.raft);
+            self.proposals.gate.requested(ticket);
+        }
+    }
+}

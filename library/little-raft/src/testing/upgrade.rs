@@ -1,0 +1,151 @@
+//! The compatibility check of two versions of a state machine.
+
+use std::fmt::Debug;
+
+use little_raft_engine::raw::RawStateMachine;
+
+use super::state_machine::{Step, restore, snapshot};
+use super::{Broken, ensure};
+
+const OLD_DECODES: &str = "a command that the old version cannot apply has a higher `min_version`";
+const NEW_DECODES: &str = "the new version can apply the commands of the old version";
+const SAME_EFFECT: &str = "both versions behave identically until the cluster version rises, so a \
+                           command that uses a new field has a higher `min_version`";
+const SNAPSHOTS: &str =
+    "each version restores the other's snapshots until the cluster version rises";
+const COMPARABLE: &str = "at least one command is accepted at the old version";
+
+/// Checks that two versions of a state machine can run in the same cluster during a rolling
+/// upgrade. `old` and `new` return their initial states.
+///
+/// Both apply every command that the cluster would accept at the old version, according to the new
+/// version's `min_version`. After each one, their responses, digests and timers must be equal, and
+/// each must restore the other's snapshot to its own state.
+///
+/// Include commands that use every new variant and field. The check then catches a change that
+/// lacks a new version, such as a field that the old version would silently ignore:
+///
+/// ```
+/// use little_raft::{Context, StateMachine, testing};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Serialize, Deserialize)]
+/// struct OldAdd {
+///     amount: u64,
+/// }
+///
+/// #[derive(Serialize, Deserialize)]
+/// struct Add {
+///     amount: u64,
+///     #[serde(default)]
+///     reset: bool,
+/// }
+///
+/// # #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// # struct OldCounter(u64);
+/// # impl StateMachine for OldCounter {
+/// #     type Command = OldAdd;
+/// #     type Response = ();
+/// #     fn apply(&mut self, add: OldAdd, _: &Context) {
+/// #         self.0 += add.amount;
+/// #     }
+/// # }
+/// #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// struct Counter(u64);
+///
+/// impl StateMachine for Counter {
+///     type Command = Add;
+///     type Response = ();
+///
+///     const VERSION: u32 = 1;
+///
+///     // Without this method, the check fails.
+///     fn min_version(add: &Add) -> u32 {
+///         if add.reset { 1 } else { 0 }
+///     }
+///
+///     fn apply(&mut self, add: Add, _: &Context) {
+///         self.0 = add.amount + if add.reset { 0 } else { self.0 };
+///     }
+/// }
+///
+/// let commands = [false, true].map(|reset| Add { amount: 5, reset });
+/// testing::upgrade(OldCounter::default, Counter::default, commands).unwrap();
+/// ```
+///
+/// # Errors
+/// Returns the first violated requirement.
+pub fn upgrade<Old, New>(
+    old: impl Fn() -> Old,
+    new: impl Fn() -> New,
+    commands: impl IntoIterator<Item = New::Command>,
+) -> Result<(), Broken>
+where
+    Old: RawStateMachine<Response: Debug> + PartialEq + Debug,
+    New: RawStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
+{
+    // The second new replica receives each command as an old replica would have proposed it.
+    let (mut old_machine, mut new_machines) = (old(), [new(), new()]);
+    let mut is_compared = false;
+    for (number, command) in commands.into_iter().enumerate() {
+        if New::min_version(&command) > Old::VERSION {
+            continue;
+        }
+        let step = Step::new::<New>(number, &command, Old::VERSION)?;
+        let old_response = step.apply(&mut old_machine, OLD_DECODES)?;
+        let steps = [step.clone(), reencoded::<Old>(step)?];
+        for (step, machine) in steps.iter().zip(&mut new_machines) {
+            let response = step.apply(machine, NEW_DECODES)?;
+            compare_responses::<Old, New>(step, &old_response, &response)?;
+            compare_states(step, (&old_machine, old()), (machine, new()))?;
+        }
+        is_compared = true;
+    }
+    ensure(is_compared, COMPARABLE, || "nothing was compared".into())
+}
+
+fn reencoded<M: RawStateMachine>(mut step: Step) -> Result<Step, Broken> {
+    let encoding = M::COMMAND_ENCODING;
+    let command = (encoding.decode)(&step.command).and_then(|it| (encoding.encode)(&it));
+    step.command = command.map_err(|error| step.failed(OLD_DECODES, error))?;
+    Ok(step)
+}
+
+/// Compares responses of different types through their encoding, or else as text.
+fn compare_responses<Old, New>(
+    step: &Step,
+    old: &Old::Response,
+    new: &New::Response,
+) -> Result<(), Broken>
+where
+    Old: RawStateMachine<Response: Debug>,
+    New: RawStateMachine<Response: PartialEq + Debug>,
+{
+    let Some((from, to)) = Old::RESPONSE_ENCODING.zip(New::RESPONSE_ENCODING) else {
+        let (old, new) = (format!("{old:?}"), format!("{new:?}"));
+        return step.compare(SAME_EFFECT, "responses", &old, &new);
+    };
+    let converted = (from.encode)(old).and_then(|bytes| (to.decode)(&bytes));
+    let converted = converted.map_err(|error| step.failed(SAME_EFFECT, error))?;
+    step.compare(SAME_EFFECT, "responses", &converted, new)
+}
+
+/// Compares states of different types, by restoring each into a blank instance of the other type.
+fn compare_states<Old, New>(
+    step: &Step,
+    (old, blank_old): (&Old, Old),
+    (new, blank_new): (&New, New),
+) -> Result<(), Broken>
+where
+    Old: RawStateMachine + PartialEq + Debug,
+    New: RawStateMachine + PartialEq + Debug,
+{
+    let upgraded = restore(blank_new, &mut snapshot(old, SNAPSHOTS)?, SNAPSHOTS)?;
+    step.compare(SAME_EFFECT, "states", &upgraded, new)?;
+    let downgraded = restore(blank_old, &mut snapshot(new, SNAPSHOTS)?, SNAPSHOTS)?;
+    step.compare(SAME_EFFECT, "states", old, &downgraded)?;
+    if let Some((old, new)) = old.digest().zip(new.digest()) {
+        step.compare(SAME_EFFECT, "digests", &old, &new)?;
+    }
+    step.compare(SAME_EFFECT, "timers", &old.wake_at(), &new.wake_at())
+}
