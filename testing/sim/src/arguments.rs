@@ -46,6 +46,9 @@ pub(crate) struct Arguments {
     /// How long faults happen before all is repaired, in simulated milliseconds
     #[arg(long, default_value_t = 12_000)]
     rough_ms: u64,
+    /// Perform a rolling upgrade between two versions during the faults
+    #[arg(long)]
+    upgrade: bool,
     /// Fail if a hard situation was never reached
     #[arg(long)]
     pub(crate) coverage: bool,
@@ -79,6 +82,7 @@ impl Arguments {
             rough_ms: self.rough_ms,
             trace: self.trace,
             record: self.record.is_some(),
+            upgrade: self.upgrade,
         }
     }
 
@@ -93,6 +97,9 @@ impl Arguments {
             let _ = write!(command, " --replicas {low}..{high}");
         }
         let _ = write!(command, " --faults {faults} --rough-ms {rough_ms}");
+        if options.upgrade {
+            command.push_str(" --upgrade");
+        }
         command
     }
 

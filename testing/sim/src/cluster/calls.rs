@@ -24,6 +24,8 @@ pub(super) struct Call {
     installs: u64,
     /// The replica's term.
     pub(super) term: u64,
+    /// The highest version under which any replica had applied a command.
+    version: u32,
     /// The only term in which the command may be applied.
     only_in: Option<u64>,
 }
@@ -54,6 +56,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             within: seat.setup.engine.timeout,
             installs: running.installs(),
             term: running.raft().term(),
+            version: self.ledger.open().upgrade.version,
             only_in: None,
         })
     }
@@ -75,6 +78,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ProposeError::OtherTerm { wanted, current } => {
                     then.only_in == Some(wanted) && current != wanted
                 }
+                ProposeError::UpgradeRequired { min_version, .. } => then.version < min_version,
                 ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
                 ProposeError::Busy(_) => self.environment.has_little_room(),
                 // No command is too large here, or skipped.

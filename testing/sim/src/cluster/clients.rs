@@ -16,6 +16,7 @@ use super::history::History;
 use super::ledger::SharedLedger;
 use super::probe::{Probe, tagged};
 use super::reads::{Read, look};
+use super::upgrade;
 use crate::random::Random;
 use crate::report::Violation;
 
@@ -71,6 +72,8 @@ pub(super) struct Clients<M: RawStateMachine> {
     session: Option<Session>,
     /// The number of sessions that the group keeps.
     pub(super) sessions_max: usize,
+    /// Whether some commands need the new version of a rolling upgrade.
+    upgrades: bool,
     /// Commands with an unknown outcome. They are tried again.
     again: Vec<(u64, Once, Bytes)>,
     pub(super) counts: Counts,
@@ -93,8 +96,9 @@ pub(super) struct Counts {
 }
 
 impl<M: RawStateMachine<Response: Debug>> Clients<M> {
-    pub(super) fn new(ledger: SharedLedger, sessions_max: usize) -> Self {
+    pub(super) fn new(ledger: SharedLedger, sessions_max: usize, upgrades: bool) -> Self {
         Self {
+            upgrades,
             open: Vec::new(),
             ledger,
             history: History::default(),
@@ -120,7 +124,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> EngineInput<Probe<M>> {
         let has_sessions = M::RESPONSE_ENCODING.is_some();
-        let (event, operation) = match random.below(10) {
+        let (mut event, operation) = match random.below(10) {
             0..=1 if random.chance(500) => return self.read_newest(),
             0..=1 if random.chance(300) => self.ask_leader(),
             0..=1 => self.read_by_token(random),
@@ -132,6 +136,14 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 self.command(random, call, term, workload)
             }
         };
+        if let (EngineInput::Propose(proposal), Operation::Command { tag, .. }) =
+            (&mut event, &operation)
+            && self.upgrades
+            && random.chance(250)
+        {
+            proposal.min_version = upgrade::NEW;
+            self.ledger.open().upgrade.new_commands.insert(*tag);
+        }
         self.open.push(operation);
         event
     }
@@ -357,6 +369,9 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     }
 
     fn failed(&mut self, tags: &[u64], error: ProposeError) {
+        if let ProposeError::UpgradeRequired { .. } = error {
+            self.reached.push(upgrade::REJECTED);
+        }
         if let ProposeError::OtherTerm { .. } = error {
             self.reached.push("a condition of a command failed");
         }

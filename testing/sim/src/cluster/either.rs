@@ -142,6 +142,14 @@ impl<M: RawStateMachine<Response: Debug>> Either<M> {
         }
     }
 
+    /// Returns the applied cluster version, unless the replica is a witness.
+    pub(super) fn cluster_version(&self) -> Option<u32> {
+        match self {
+            Self::Full(it) => Some(it.cluster_version()),
+            Self::Witness(_) => None,
+        }
+    }
+
     /// Returns the digest of the state, if the state machine has one.
     pub(super) fn digest(&self) -> Option<u64> {
         match self {
@@ -217,6 +225,7 @@ fn for_witness<M: RawStateMachine<Response: Debug>>(
         }
         EngineInput::Ask(question, answer) => EngineInput::Ask(question, answer),
         EngineInput::Applied(applied) => EngineInput::Applied(applied),
+        EngineInput::Versions(versions) => EngineInput::Versions(versions),
         EngineInput::SnapshotSaved(base) => EngineInput::SnapshotSaved(base),
         EngineInput::PieceStored(piece) => EngineInput::PieceStored(piece),
         EngineInput::Reading(to, reading) => EngineInput::Reading(to, reading),

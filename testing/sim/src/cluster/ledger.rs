@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use little_raft::raw::{Bytes, Position};
 
+use super::upgrade::Observed;
 use crate::report::Violation;
 
 /// The most characters of a command that a violation shows.
@@ -33,6 +34,7 @@ impl fmt::Display for Life {
 #[derive(Debug)]
 pub(super) struct Applied {
     pub(super) term: u64,
+    pub(super) version: u32,
     pub(super) tag: u64,
     pub(super) command: Bytes,
     pub(super) response: String,
@@ -48,6 +50,7 @@ pub(super) struct Ledger {
     /// Each command as it was applied first, and when.
     applied: BTreeMap<Place, (u64, Applied)>,
     places: BTreeMap<u64, Place>,
+    pub(super) upgrade: Observed,
     pub(super) violation: Option<Violation>,
     /// Whether violations count no more, because replicas were made to lose what they had promised to keep.
     pub(super) is_closed: bool,
@@ -149,6 +152,12 @@ impl Applied {
         let cause = "the state machine is not deterministic, or a snapshot forgets something";
         if self.tag != new.tag {
             return Some(format!("two replicas applied {ours} and {theirs}"));
+        }
+        if self.version != new.version {
+            let (first, second) = (self.version, new.version);
+            return Some(format!(
+                "two replicas applied {ours} at the versions {first} and {second}"
+            ));
         }
         if self.response != new.response {
             let (first, second) = (&self.response, &new.response);

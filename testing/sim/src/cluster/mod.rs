@@ -52,6 +52,7 @@ mod told_loss;
 mod torn_change;
 mod transfers;
 mod twin;
+mod upgrade;
 mod world;
 
 use std::fmt;

@@ -19,6 +19,8 @@ const TAG_BYTES: usize = 8;
 
 pub(super) struct Probe<M> {
     machine: M,
+    /// The highest version that the simulated binary supports.
+    version: u32,
     life: Life,
     ledger: SharedLedger,
     is_restored: bool,
@@ -27,9 +29,10 @@ pub(super) struct Probe<M> {
 }
 
 impl<M: RawStateMachine> Probe<M> {
-    pub(super) fn new(machine: M, life: Life, ledger: SharedLedger) -> Self {
+    pub(super) fn new(machine: M, version: u32, life: Life, ledger: SharedLedger) -> Self {
         Self {
             machine,
+            version,
             life,
             ledger,
             is_restored: false,
@@ -72,12 +75,16 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
             self.ledger.open().compare(self.life, place, digest);
         }
         let tag = u64::from_le_bytes(*tagged.first_chunk().expect("it has a tag"));
+        self.ledger
+            .open()
+            .check_version(self.life, self.version, tag, context);
         let command = tagged.slice(TAG_BYTES..);
         let response = self
             .machine
             .apply((M::COMMAND_ENCODING.decode)(&command)?, context)?;
         let applied = Applied {
             term,
+            version: context.version,
             tag,
             command,
             response: format!("{response:?}"),
@@ -116,6 +123,10 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
 }
 
 impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
+    fn version(probe: &Self) -> u32 {
+        probe.version
+    }
+
     fn commit(probe: &mut Self, upto: Position, library: &LibraryState) -> io::Result<()> {
         match &mut probe.kept {
             Some(kept) => kept.commit(upto, library, &probe.machine),

@@ -237,6 +237,10 @@ impl<M: RawStateMachine> Replica<M> {
         self.applier.applied().index
     }
 
+    pub(super) fn cluster_version(&self) -> u32 {
+        self.applier.versions().cluster()
+    }
+
     pub(super) fn digest(&self) -> Option<u64> {
         self.applier.machine().digest()
     }
@@ -472,6 +476,7 @@ impl<M: RawStateMachine> Replica<M> {
             return Ok(());
         };
         let done = self.applier.run(work).map_err(|error| error.to_string())?;
+        self.inbox.extend(done.versions.map(EngineInput::Versions));
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
             self.give(EngineInput::Applied(applied));

@@ -33,6 +33,9 @@ pub struct Options {
     pub trace: bool,
     /// Whether to keep the records of all replicas, in [`Report::records`].
     pub record: bool,
+    /// Whether the replicas go through a rolling upgrade between two simulated versions, which
+    /// replace the version of the state machine.
+    pub upgrade: bool,
 }
 
 impl Default for Options {
@@ -43,6 +46,7 @@ impl Default for Options {
             rough_ms: 12_000,
             trace: false,
             record: false,
+            upgrade: false,
         }
     }
 }
@@ -104,7 +108,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     pub fn run_all(&mut self, mut seeds: RangeInclusive<u64>) -> Result<Passed, Failed> {
         let mut passed = Passed::default();
         if let Some((seed, options)) = repeat::wanted() {
-            (self.options, seeds) = (options, seed..=seed);
+            let upgrade = self.options.upgrade;
+            (self.options, seeds) = (Options { upgrade, ..options }, seed..=seed);
         }
         for seed in seeds {
             let report = self.run(seed);

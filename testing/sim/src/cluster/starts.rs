@@ -33,6 +33,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seat.clock.offset = self.random.below(1 << 40);
         self.note_failed_reads(id, "a read failed while a replica ran");
         self.endanger(id);
+        self.install_binary(id);
         let seat = &self.seats[&id];
         let now = time(self.now, seat);
         let opened = self
@@ -42,6 +43,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         match opened {
             Ok(running) => self.started(id, running),
             Err(error) if self.seats[&id].disk.is_disturbed() => self.fell(id, &error),
+            Err(error) if self.is_too_old(&error) => self.lock_out(id),
             Err(error) if self.is_rotten(id) => self.give_up(id, &error),
             Err(error) => {
                 self.violate("starting again", format!("replica {id} does not: {error}"));
@@ -104,7 +106,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let machine = (self.make)(disk)?;
         let is_in_memory = M::Kind::durable(&machine).is_none();
         let start = self.seats[&id].start;
-        let machine = Probe::new(machine, Life { id, start }, self.ledger.clone());
+        let (life, version) = (Life { id, start }, self.binary_version(id));
+        let machine = Probe::new(machine, version, life, self.ledger.clone());
         match self.seats[&id].setup.stored_every {
             every if is_in_memory && every > 0 => machine.kept(disk.clone(), every),
             _ => Ok(machine),

@@ -35,6 +35,7 @@ use super::simulation::Options;
 use super::standstill::Standstill;
 use super::transfers::Handover;
 use super::twin::Twin;
+use super::upgrade::Binary;
 use crate::clock::{Clock, MICRO, MILLI, SECOND, draw_drift, leases};
 use crate::journal::Journal;
 use crate::random::Random;
@@ -76,6 +77,8 @@ pub(super) enum Due {
     EndOfPause(u64),
     /// Each leader does what its server has to do.
     Attend,
+    /// The next replica of a rolling upgrade restarts.
+    Upgrade,
     /// The copy of a directory does what is due.
     Twin,
     /// The group is parted during this leader's change of members.
@@ -90,6 +93,7 @@ pub(super) struct Seat<M: RawStateMachine<Response: Debug>> {
     /// The log that must be on its disk.
     pub(super) durable: Durable,
     pub(super) setup: Setup,
+    pub(super) binary: Binary,
     pub(super) running: Option<Either<M>>,
     /// The number of the start. Events of an earlier start are ignored.
     pub(super) start: u64,
@@ -152,6 +156,8 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     /// The replicas' records, if they are kept.
     pub(super) records: BTreeMap<u64, Record>,
     is_recorded: bool,
+    /// Whether the run includes a rolling upgrade.
+    pub(super) upgrades: bool,
     /// How often durable state machines store their state: see [`Setup`].
     stored_every: u64,
     pub(super) timing: Timing,
@@ -211,7 +217,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             faults,
             environment,
             cut: BTreeSet::new(),
-            clients: Clients::new(ledger.clone(), sessions_max),
+            clients: Clients::new(ledger.clone(), sessions_max, options.upgrade),
             ledger,
             checks: Checks::default(),
             changes: Vec::new(),
@@ -230,6 +236,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             witnesses,
             records: BTreeMap::new(),
             is_recorded: options.record,
+            upgrades: options.upgrade,
             stored_every,
             timing,
             drift,
@@ -264,6 +271,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.at(MILLI, Due::Ask);
         self.at(50 * MILLI, Due::Fault);
         self.attend();
+        self.continue_upgrade();
         while self.now < rough_nanos {
             self.step()?;
         }
@@ -274,6 +282,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let members = self.members();
         self.commit_again(&members, "all was repaired")?;
         self.settle()?;
+        self.finish_upgrade()?;
         self.serve_all()?;
         self.keep_the_time()?;
         self.settle()?;
@@ -301,7 +310,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.leave_one_copy()
     }
 
-    fn settle(&mut self) -> Result<(), Violation> {
+    pub(super) fn settle(&mut self) -> Result<(), Violation> {
         let until = self.now + RECOVERY_NANOS;
         while !self.is_settled() {
             self.stop_unknown_peers();
@@ -365,6 +374,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             Due::Operate => self.operate(),
             Due::EndOfPause(id) => self.end_of_pause(id),
             Due::Attend => self.attend(),
+            Due::Upgrade => self.continue_upgrade(),
             Due::Twin => self.run_twin(),
             Due::TearChange(leader) => self.tear_change(leader),
             Due::EndOfTear(leader, committed) => self.end_of_tear(leader, committed),
@@ -453,6 +463,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             disk: SimDisk::default(),
             durable: self.checks.seat(id, directory_id, is_witness),
             setup,
+            binary: Binary::default(),
             running: None,
             start: 0,
             busy: BTreeSet::new(),
@@ -651,6 +662,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     pub(super) fn broke(&mut self, id: u64, error: &str) {
         match self.seats[&id].disk.is_disturbed() {
             true => self.fell(id, error),
+            false if self.is_too_old(error) => self.lock_out(id),
             false if self.is_rotten(id) => self.give_up(id, error),
             false => self.violate("going on", format!("replica {id} stops: {error}")),
         }

@@ -1,0 +1,173 @@
+//! A rolling upgrade under faults.
+//!
+//! The old binary supports version 1 of the state machine and the new one version 2, which adds a
+//! kind of command. Any restart may upgrade a replica or roll it back.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use little_raft::Context;
+use little_raft::error::{StartError, StopReason};
+use little_raft::raw::RawStateMachine;
+
+use super::ledger::{Ledger, Life};
+use super::world::{Due, World};
+use crate::clock::{MILLI, SECOND};
+use crate::report::Violation;
+
+pub(super) const OLD: u32 = 1;
+pub(super) const NEW: u32 = 2;
+
+const RAISED: &str = "the version rose during faults";
+const ROLLED_BACK: &str = "a replica was rolled back";
+const LOCKED_OUT: &str = "a binary was too old";
+pub(super) const REJECTED: &str = "a command needed a newer version";
+
+/// The binary that is installed for a replica.
+#[derive(Default)]
+pub(super) struct Binary {
+    is_new: bool,
+    /// Whether the new binary has ever been installed.
+    was_new: bool,
+}
+
+/// What the state machines have seen of the upgrade.
+#[derive(Debug, Default)]
+pub(super) struct Observed {
+    /// The highest version under which a command was applied.
+    pub(super) version: u32,
+    /// The tags of the commands that need the new version.
+    pub(super) new_commands: BTreeSet<u64>,
+}
+
+impl Ledger {
+    /// Checks that a binary may apply a command in this context.
+    pub(super) fn check_version(&mut self, by: Life, binary: u32, tag: u64, context: &Context) {
+        let Context { index, version, .. } = *context;
+        self.upgrade.version = self.upgrade.version.max(version);
+        if version > binary {
+            let text = format!("{by} supports {binary}, but applied {index} at version {version}");
+            self.violate("versions", text);
+        }
+        if version < NEW && self.upgrade.new_commands.contains(&tag) {
+            let text = format!("{by} applied a new command at index {index} and version {version}");
+            self.violate("versions", text);
+        }
+    }
+}
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    /// Returns the version that the replica's binary supports.
+    pub(super) fn binary_version(&self, id: u64) -> u32 {
+        match (self.upgrades, self.seats[&id].binary.is_new) {
+            (false, _) => M::VERSION,
+            (true, false) => OLD,
+            (true, true) => NEW,
+        }
+    }
+
+    /// Chooses the binary with which a replica starts.
+    pub(super) fn install_binary(&mut self, id: u64) {
+        // The cluster must first be established with the old binary.
+        if !self.upgrades || self.ledger.open().last() == 0 {
+            return;
+        }
+        let is_new = !self.is_rough || self.random.chance(800);
+        let binary = &mut self.seats.get_mut(&id).expect("it is seated").binary;
+        binary.was_new |= is_new;
+        if std::mem::replace(&mut binary.is_new, is_new) && !is_new {
+            self.reach(ROLLED_BACK);
+        }
+    }
+
+    /// Restarts one old replica, and schedules the next step.
+    pub(super) fn continue_upgrade(&mut self) {
+        if !self.upgrades || !self.is_rough {
+            return;
+        }
+        let old = self.running().find(|id| self.is_outdated(*id));
+        if let Some(id) = old.filter(|_| self.ledger.open().last() > 0) {
+            self.stop(id, self.seats[&id].start);
+        }
+        let after = self.random.between(100 * MILLI, 2 * SECOND);
+        self.at(after, Due::Upgrade);
+    }
+
+    fn is_outdated(&self, id: u64) -> bool {
+        let seat = &self.seats[&id];
+        !seat.binary.is_new && !seat.setup.is_witness
+    }
+
+    /// Returns whether this is the error of an old binary in an upgraded cluster.
+    pub(super) fn is_too_old(&self, error: &str) -> bool {
+        let (binary_version, cluster_version) = (OLD, NEW);
+        let at_start = StartError::BinaryTooOld {
+            binary_version,
+            cluster_version,
+        };
+        let later = StopReason::BinaryTooOld {
+            binary_version,
+            cluster_version,
+        };
+        self.upgrades && (error == at_start.to_string() || error == later.to_string())
+    }
+
+    /// Handles a replica whose binary is too old. That may only happen after a rollback, or to a
+    /// replica that joined later.
+    pub(super) fn lock_out(&mut self, id: u64) {
+        self.reach(LOCKED_OUT);
+        self.say(format!("{id} is too old"));
+        let seat = &self.seats[&id];
+        if !seat.binary.was_new && !seat.setup.bootstrap.initial_members.is_empty() {
+            let text = format!("the version rose, but replica {id} has never run the new binary");
+            self.violate("the version waits for all members", text);
+        }
+        self.seats[&id].disk.survive_kill();
+        self.down(id);
+    }
+
+    /// Upgrades the remaining replicas after all faults have ended. The version must then rise.
+    pub(super) fn finish_upgrade(&mut self) -> Result<(), Violation> {
+        if !self.upgrades {
+            return Ok(());
+        }
+        if self.ledger.open().upgrade.version == NEW {
+            self.reach(RAISED);
+        }
+        let old = Vec::from_iter(self.running().filter(|id| self.is_outdated(*id)));
+        for id in old {
+            self.stop(id, self.seats[&id].start);
+            self.settle()?;
+        }
+        self.pass(10 * self.election_nanos())?;
+        self.settle()?;
+        let versions = self.members_running().filter_map(|it| it.cluster_version());
+        if let Some(version) = versions.min().filter(|version| *version < NEW) {
+            let text = format!("all members are upgraded, but the version is still {version}");
+            self.violate("the upgrade completes", text);
+        }
+        self.check()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Histogram, Simulation};
+
+    #[test]
+    fn rolling_upgrade_survives_faults() {
+        let mut simulation = Simulation::new(Histogram::default, |it| vec![it.below(200) as u8]);
+        simulation.options.upgrade = true;
+        let passed = simulation.run_all(1..=12).unwrap();
+        for (situation, least) in [
+            (RAISED, 4),
+            (ROLLED_BACK, 1),
+            (LOCKED_OUT, 1),
+            (REJECTED, 1),
+        ] {
+            let count = passed.reached.get(situation).copied().unwrap_or(0);
+            assert!(count >= least, "{situation}: {count} times");
+        }
+    }
+}
