@@ -117,6 +117,7 @@ mod tests {
     fn a_read_that_goes_back_behind_another_is_found() {
         let mut ledger = Ledger::default();
         let applied = Applied {
+            version: 0,
             term: 1,
             tag: 1,
             command: Bytes::new(),
