@@ -173,6 +173,7 @@ impl<M: RawStateMachine> Runtime<M> {
         runtime
             .status
             .set_repair(mark.as_ref().and_then(MarkKeeper::last_repair));
+        runtime.status.set_versions(applier.versions());
         let inbox = Inbox::new(runtime.clone());
         crate::transport::start(&mut cluster, inbox).map_err(StartError::Cluster)?;
         if let Some(scrub) = &mut scrub {
@@ -337,6 +338,6 @@ fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>) {
         EngineInput::TransferLeadership(request) => drop(request),
         EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::PieceStored(_) => {}
         EngineInput::Reading(..) | EngineInput::Found(..) | EngineInput::Refused(_) => {}
-        EngineInput::Skip(_) | EngineInput::Raft(_) => {}
+        EngineInput::Skip(_) | EngineInput::Versions(_) | EngineInput::Raft(_) => {}
     }
 }
