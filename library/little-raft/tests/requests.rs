@@ -179,6 +179,43 @@ fn definite_rejection_ends_a_join() {
 }
 
 #[test]
+fn outdated_replica_is_rejected_before_it_is_added() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Upgraded;
+
+    impl StateMachine for Upgraded {
+        type Command = ();
+        type Response = ();
+
+        const VERSION: u32 = 2;
+
+        fn apply(&mut self, (): (), _: &Context) {}
+    }
+
+    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let first = builder(1, &hub)
+        .members([(1, "one")])
+        .start(Upgraded::default);
+    let first = first.expect("it starts");
+    outcome(first.status_when(|status| status.cluster_version == 2)).expect("it runs");
+    let outdated = builder(2, &hub).join(["one"]).address("two");
+    let error = outdated.start(Counter::default).expect_err("it is too old");
+    assert!(
+        matches!(
+            error,
+            StartError::BinaryTooOld {
+                binary_version: 0,
+                cluster_version: 2
+            }
+        ),
+        "{error}"
+    );
+    assert_eq!(first.status().members.len(), 1);
+    let witness = builder(2, &hub).join(["one"]).address("two");
+    await_vote(&witness.start_witness().expect("a witness needs no version"));
+}
+
+#[test]
 fn waiting_replica_does_not_request_to_be_added() {
     let (_bound, hub) = (Bound::new(), MemoryCluster::new());
     let first = first(&hub);

@@ -102,7 +102,8 @@ pub enum StartError {
         /// Its problem.
         problem: &'static str,
     },
-    /// The replica's data shows a cluster version that this binary does not support.
+    /// The replica's data, or the cluster that it joins, is at a version that this binary does not
+    /// support.
     #[error(
         "this binary supports version {binary_version} of the state machine, but the cluster is at \
          version {cluster_version}; upgrade this replica"

@@ -111,7 +111,9 @@ impl From<Failure> for ClientError {
             Failure::NotNow(text) => Self::Unavailable(text),
             Failure::Unknown(text) => Self::Unknown(text),
             done @ Failure::NoReply(_) => Self::Unknown(done.to_string()),
-            expired @ Failure::SessionExpired => Self::Refused(expired.to_string()),
+            other @ (Failure::SessionExpired | Failure::TooOld(_)) => {
+                Self::Refused(other.to_string())
+            }
         }
     }
 }

@@ -38,6 +38,13 @@ pub(crate) fn join(
         for address in addresses {
             match attempt(cluster, address, newcomer, addresses.len() > 1) {
                 Ok(Ok(cluster_id)) => return Ok(cluster_id),
+                Ok(Err(Failure::TooOld(cluster_version))) => {
+                    let binary_version = newcomer.map_or(0, |it| it.version);
+                    return Err(StartError::BinaryTooOld {
+                        binary_version,
+                        cluster_version,
+                    });
+                }
                 Ok(Err(failure)) => {
                     let (at, reason) = (address.clone(), failure.to_string());
                     let error = StartError::NotAccepted { at, reason };

@@ -95,6 +95,9 @@ pub(crate) enum Failure {
     /// It was not done, because the group has forgotten the session.
     #[error("the session has expired")]
     SessionExpired,
+    /// The newcomer was not added, because it does not support this cluster version.
+    #[error("the cluster is at version {0}")]
+    TooOld(u32),
 }
 
 impl Failure {
@@ -110,5 +113,7 @@ codec_enum! {
         Change { changes, version } = 5, Renew { cluster, id, directory_ids, last } = 6, About = 7,
         Piece { cluster, id, index_min } = 8, Join(newcomer) = 9,
     }
-    Failure as "failure" { Refused(text) = 0, NotNow(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4 }
+    Failure as "failure" {
+        Refused(text) = 0, NotNow(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4, TooOld(version) = 5,
+    }
 }

@@ -22,6 +22,11 @@ pub(super) fn add<M: RawStateMachine>(
         let text = format!("it belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
         return Some(Err(Failure::Refused(text)));
     }
+    // A witness or a lagging replica may not know the current version. In that case, the newcomer
+    // is added, and stops when it reaches that version in the log.
+    if !newcomer.witness && newcomer.version < status.cluster_version {
+        return Some(Err(Failure::TooOld(status.cluster_version)));
+    }
     let member = Member {
         witness: newcomer.witness,
         ..Member::voter(newcomer.id, newcomer.address)
