@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -110,16 +110,11 @@ impl TcpCluster {
         self.has_unmet
             .store(!peers.unmet.is_empty(), Ordering::Relaxed);
     }
-
-    /// The first address on which it listens.
-    pub fn local_addr(&self) -> Option<SocketAddr> {
-        let listening = self.listener.as_ref().map(Listener::local_addr);
-        listening.or_else(|| self.tcp.as_ref().map(Tcp::local_addr))
-    }
 }
 
 /// Returns the replica that listens for its peers at `address`, a `host:port`, or `None` if none answers within `timeout`.
 /// Blocks. If the replicas speak TLS, it needs certificates.
+#[cfg(feature = "internals")]
 pub fn who_listens(address: &str, timeout: Duration, tls: Option<&Tls>) -> Option<ReplicaId> {
     let hello = little_raft_net::ask(address, timeout, tls).ok()?;
     Some(hello.replica)
