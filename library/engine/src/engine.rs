@@ -5,6 +5,7 @@ mod setup;
 mod snapshots;
 mod stall;
 mod users;
+mod versions;
 
 use std::mem;
 
@@ -16,6 +17,7 @@ use little_raft_core::{
 
 use self::leader_timers::LeaderTimers;
 use self::stall::Stall;
+use self::versions::VersionReporter;
 use crate::address_changes::AddressChanges;
 use crate::backlog::Backlog;
 use crate::config::EngineConfig;
@@ -70,6 +72,7 @@ pub struct Engine<M: RawStateMachine> {
     backlog: Backlog,
     stall: Stall,
     has_digests: bool,
+    versions: VersionReporter,
 
     address_changes: AddressChanges,
     compaction: Compaction,
@@ -91,6 +94,7 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::ChangeMembers(change) => self.change_members(now, *change),
             EngineInput::TransferLeadership(request) => self.transfer_leadership(now, request),
             EngineInput::Applied(applied) => self.applied(now, applied),
+            EngineInput::Versions(versions) => self.versions_changed(versions),
             EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
             EngineInput::PieceStored(piece) => self.piece_stored(now, piece),
             EngineInput::Reading(to, reading) => self.handle_reading(now, to, reading),
@@ -120,6 +124,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.questions.repeat(now, &mut self.raft);
         }
         self.fire_leader_timers(now);
+        self.report_version_if_due(now);
         if self.address_changes.deadline(&self.raft) <= now.monotonic {
             self.record_address_changes(now);
         }
@@ -135,6 +140,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.changes.send_at(&self.raft),
             self.questions.repeat_at(),
             self.leader_timers_due(),
+            self.next_version_report().map_or(u64::MAX, |(_, at)| at),
             self.address_changes.deadline(&self.raft),
             self.snapshot_sender.deadline(),
         ];
@@ -146,10 +152,12 @@ impl<M: RawStateMachine> Engine<M> {
         let now = self.clock.tick(now);
         self.notice_leader(now);
         self.report_stall(now);
+        self.propose_initial_version(now);
         self.proposals
             .send(now, &mut self.raft, &mut self.outputs.ended);
         self.changes.send(now, &mut self.raft, &mut self.numbers);
         self.reads.send(now, &mut self.raft);
+        self.request_version_barrier(now);
         self.pass_on_outputs(now);
         self.changes.look(now, &self.raft, &mut self.outputs.ended);
         // Last, so that a wait whose outcome has just become known ends with that.
@@ -265,6 +273,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.backlog.applied(now, entries, remaining, is_idle);
         self.applied = applied;
         self.restart_stall_timer(now);
+        self.proposals.gate.applied(applied.index);
         self.compaction.applied(applied.index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
         self.compaction.skipped = applied.skipped;

@@ -120,6 +120,7 @@ impl<M: RawStateMachine> Replica<M> {
                 let mut proposal = Submission::new(kind, payload, waiter);
                 (proposal.term, proposal.within) = (options.term, options.within);
                 proposal.stopwatch = stopwatch;
+                proposal.min_version = M::min_version(command);
                 self.runtime().input(EngineInput::Propose(proposal));
             }
             Err(error) => waiter.fail(error),
@@ -478,7 +479,6 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Answers programs outside of the group from now on, as long as somebody holds this replica.
-    #[cfg(feature = "net")]
     pub(crate) fn answer_callers(
         &self,
         answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
@@ -490,7 +490,6 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// The size limit of an encoded command, in bytes.
-    #[cfg(feature = "net")]
     pub(crate) fn command_bytes_max(&self) -> usize {
         self.handle.command_bytes_max
     }

@@ -28,7 +28,7 @@ fn the_parts_of_the_library_keep_their_promises() {
     let dir = Dir::new("storage-suite");
     testing::storage(|| WalStorage::new(&dir.0)).expect("in files");
     let hub = MemoryCluster::new();
-    testing::cluster(|id| hub.link(id)).expect("in memory");
+    testing::cluster(["one", "two"], |id| hub.link(id)).expect("in memory");
     let ports = [1, 2].map(|id| {
         let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
         (ReplicaId(id), free.expect("a free port").to_string())
@@ -44,9 +44,21 @@ fn the_parts_of_the_library_keep_their_promises() {
         };
         TcpCluster::bind(&addresses[&id], &identity, addresses.clone()).expect("it is free")
     };
-    testing::cluster(tcp).expect("over TCP");
-    let commands: Vec<Bytes> = (0..50).map(|it| format!("command {it}").into()).collect();
-    testing::state_machine(Journal::default, &commands).expect("the tests' own machine");
+    testing::cluster([1, 2].map(|id| addresses[&ReplicaId(id)].as_str()), tcp).expect("over TCP");
+    let commands = (0..50).map(|it| format!("command {it}").into());
+    testing::state_machine(Journal::default, commands).expect("the tests' own machine");
+}
+
+impl PartialEq for Journal {
+    fn eq(&self, other: &Self) -> bool {
+        self.commands == other.commands
+    }
+}
+
+impl std::fmt::Debug for Journal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.commands.fmt(f)
+    }
 }
 
 /// Says that the suite has found this broken promise.
@@ -112,7 +124,7 @@ impl Cluster for Alters {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         self.0.start(inbox)
     }
-    fn send(&mut self, to: ReplicaId, mut message: Box<Message>) {
+    fn send(&self, to: ReplicaId, mut message: Box<Message>) {
         message.term += 1;
         self.0.send(to, message);
     }
@@ -124,12 +136,20 @@ impl Cluster for Alters {
 #[test]
 fn a_cluster_that_alters_messages_is_found() {
     let hub = MemoryCluster::new();
-    let checked = testing::cluster(|id| Alters(Box::new(hub.link(id))));
+    let checked = testing::cluster(["one", "two"], |id| Alters(Box::new(hub.link(id))));
     is_found(checked, "arrive as they were sent", "another content");
 }
 
 /// Answers with the number of machines that were made.
+#[derive(Debug)]
 struct Looks(u64);
+
+/// The number is not part of the state.
+impl PartialEq for Looks {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
 
 impl RawStateMachine for Looks {
     type Kind = InMemory;
@@ -151,7 +171,7 @@ impl RawStateMachine for Looks {
 }
 
 /// Counts, and leaves the count out of its snapshots.
-#[derive(Default)]
+#[derive(Debug, Default, PartialEq)]
 struct Forgets(u64);
 
 impl RawStateMachine for Forgets {
@@ -182,12 +202,12 @@ fn a_state_machine_that_breaks_a_promise_is_found() {
         made.set(made.get() + 1);
         Looks(made.get())
     };
-    let checked = testing::state_machine(looks, &commands);
-    is_found(checked, "on every replica", "one said 1, and another 2");
-    let checked = testing::state_machine(Forgets::default, &commands);
+    let checked = testing::state_machine(looks, commands.clone());
     is_found(
         checked,
-        "a snapshot shows the state",
-        "it said 1, and before 2",
+        "the same responses",
+        "responses differ at command 0: 1 and 2",
     );
+    let checked = testing::state_machine(Forgets::default, commands);
+    is_found(checked, "a snapshot restores", "Forgets(1) and Forgets(0)");
 }

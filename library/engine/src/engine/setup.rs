@@ -48,6 +48,7 @@ impl<M: RawStateMachine> Engine<M> {
             backlog: Backlog::new(raft.last().index),
             stall: Stall::default(),
             has_digests: false,
+            versions: VersionReporter::default(),
             address_changes: AddressChanges::default(),
             compaction,
             snapshot_sender,

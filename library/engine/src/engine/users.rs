@@ -30,6 +30,7 @@ impl<M: RawStateMachine> Engine<M> {
         if let Some(given_at) = submission.given_at {
             self.events.stages.taken_in(now.monotonic, given_at);
         }
+        self.propose_initial_version(now);
         let ended = &mut self.outputs.ended;
         self.proposals.add(submission, ended);
         self.proposals.send(now, &mut self.raft, ended);
@@ -78,7 +79,11 @@ impl<M: RawStateMachine> Engine<M> {
         match (self.reads.answered(ticket), index) {
             (Some(task), Ok(index)) => self.reads.await_index(index, task),
             (Some(task), Err(_)) => self.refuse_read(task),
-            (None, _) => {}
+            (None, Ok(index)) => self
+                .proposals
+                .gate
+                .confirmed(ticket, index, self.applied.index),
+            (None, Err(_)) => {}
         }
     }
 

@@ -65,7 +65,7 @@ pub enum StartError {
         "no member of the group to join has answered: {0}; give the address at which a running member hears the others"
     )]
     NobodyToJoin(String),
-    /// A replica that joins by one address needs an address of its own.
+    /// A joining replica has neither an address nor an entry in the members.
     #[error("nobody could reach replica {id}; give its own host:port with `address`")]
     NoAddress {
         /// The replica.
@@ -104,6 +104,18 @@ pub enum StartError {
         part: &'static str,
         /// Its problem.
         problem: &'static str,
+    },
+    /// The replica's data, or the cluster that it joins, is at a version that this binary does not
+    /// support.
+    #[error(
+        "this binary supports version {binary_version} of the state machine, but the cluster is at \
+         version {cluster_version}; upgrade this replica"
+    )]
+    BinaryTooOld {
+        /// The [version](crate::StateMachine::VERSION) that this binary supports.
+        binary_version: u32,
+        /// The version that is in effect.
+        cluster_version: u32,
     },
     /// The state machine could not be restored.
     #[error("the state machine could not be restored: {0}")]

@@ -16,6 +16,7 @@ use crate::event::Observer;
 use crate::machine::digests::DigestReport;
 use crate::machine::replicated::Replicated;
 use crate::machine::retry::{Pause, Retry};
+use crate::machine::versions::Versions;
 use crate::pending::Answer;
 use crate::raw::RawStateMachine;
 use crate::snapshots::pieces::{FullSnapshot, unless_panicking};
@@ -60,6 +61,8 @@ pub struct Applier<M: RawStateMachine> {
     /// The reads that wait for a snapshot. Set while the next entries are no longer in the log, because a snapshot that
     /// takes their place is about to be installed.
     until_install: Option<Vec<Box<dyn ReadTask<M>>>>,
+    /// The versions that the engine last received.
+    reported_versions: Versions,
     /// Hears what fails.
     pub observer: Option<Observer>,
 }
@@ -162,6 +165,8 @@ pub struct Done<M: RawStateMachine> {
     pub applied: Option<Applied>,
     /// The remainder of an interrupted batch, which must run before any other work.
     pub rest: Option<ApplyWork<M>>,
+    /// The versions, if they have changed. The engine must receive them before `applied`.
+    pub versions: Option<Versions>,
     /// To be done elsewhere: it takes long.
     pub job: Option<Job<M::Snapshot>>,
     /// The follower for which no snapshot could be made.
@@ -196,6 +201,7 @@ impl<M: RawStateMachine> Applier<M> {
             newest,
             installed: 0,
             due_bytes: 0,
+            reported_versions: state.versions().clone(),
             received,
             shown: Arc::new(state.position().index.into()),
             state,
@@ -236,6 +242,7 @@ impl<M: RawStateMachine> Applier<M> {
         let mut done = Done {
             applied: None,
             rest: None,
+            versions: None,
             job: None,
             source_failed: None,
             answered: None,
@@ -290,6 +297,10 @@ impl<M: RawStateMachine> Applier<M> {
             }
             ApplyWork::Export(export) => export(self),
         }
+        if self.reported_versions != *self.versions() {
+            self.reported_versions = self.versions().clone();
+            done.versions = Some(self.versions().clone());
+        }
         Ok(done)
     }
 
@@ -328,6 +339,11 @@ impl<M: RawStateMachine> Applier<M> {
     /// The last index at which a majority had the same digest as this replica, kept up to date. Zero means none.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.state.last_matching_digest()
+    }
+
+    /// The cluster version, and the progress of an upgrade.
+    pub fn versions(&self) -> &Versions {
+        self.state.versions()
     }
 
     /// The position of the last applied entry.

@@ -9,3 +9,4 @@ pub(crate) mod proposals;
 pub(crate) mod questions;
 pub(crate) mod reads;
 pub(crate) mod submission;
+pub(crate) mod version_gate;

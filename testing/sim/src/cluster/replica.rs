@@ -237,6 +237,10 @@ impl<M: RawStateMachine> Replica<M> {
         self.applier.applied().index
     }
 
+    pub(super) fn cluster_version(&self) -> u32 {
+        self.applier.versions().cluster()
+    }
+
     pub(super) fn digest(&self) -> Option<u64> {
         self.applier.machine().digest()
     }
@@ -476,6 +480,7 @@ impl<M: RawStateMachine> Replica<M> {
         if let Some(rest) = done.rest {
             self.to_apply.push_front(rest);
         }
+        self.inbox.extend(done.versions.map(EngineInput::Versions));
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
             self.give(EngineInput::Applied(applied));
