@@ -51,6 +51,23 @@ fn round_trips<T: Value>(value: &T, blank: T) -> [io::Result<T>; 3] {
     [command, response, state()]
 }
 
+/// Tests at least a thousand arbitrary values, even on a host that is too slow for many cases.
+fn for_all<T: for<'a> Arbitrary<'a>>(test: fn(T)) {
+    const VALUE_BYTES: usize = 128;
+    const CASE_BYTES: u32 = 1_000 * VALUE_BYTES as u32;
+    let property = arbtest::arbtest(|input| {
+        for bytes in input.bytes(input.len())?.chunks(VALUE_BYTES) {
+            // Some bytes do not form a value, such as a zero for `NonZeroU32`.
+            Unstructured::new(bytes)
+                .arbitrary()
+                .into_iter()
+                .for_each(test);
+        }
+        Ok(())
+    });
+    property.size_min(CASE_BYTES).size_max(CASE_BYTES).run();
+}
+
 fn address(input: &mut Unstructured<'_>) -> arbitrary::Result<SocketAddr> {
     Ok(SocketAddr::new(input.arbitrary()?, input.arbitrary()?))
 }
@@ -155,12 +172,10 @@ enum Supported {
 
 #[test]
 fn common_types_and_attributes_round_trip() {
-    arbtest::arbtest(|input| {
-        let value: Supported = input.arbitrary()?;
+    for_all(|value: Supported| {
         for result in round_trips(&value, Supported::Wide(0, 0)) {
             assert_eq!(result.map_err(|it| it.to_string()).as_ref(), Ok(&value));
         }
-        Ok(())
     });
 }
 
@@ -186,15 +201,13 @@ enum Buffered {
 
 #[test]
 fn values_are_never_altered() {
-    arbtest::arbtest(|input| {
-        let value: Ambiguous = input.arbitrary()?;
+    for_all(|value: Ambiguous| {
         for decoded in round_trips(&value, Ambiguous::Nested(None))
             .into_iter()
             .flatten()
         {
             assert_eq!(decoded, value);
         }
-        Ok(())
     });
 }
 

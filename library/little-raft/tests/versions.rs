@@ -206,18 +206,20 @@ fn witness_does_not_block_the_upgrade() {
 }
 
 #[test]
-fn restarted_replica_accepts_new_commands_in_order() {
+fn lagging_replica_accepts_new_commands_in_order() {
     let cluster = Cluster::new(3);
-    let [one, two, _three] = [1, 2, 3].map(|id| cluster.start::<App<2>>(id));
-    assert_eq!(outcome(one.propose(0)), Ok(2));
-    stop([two]);
-    // It has no snapshot, so it starts at version 0 and has yet to replay the log.
-    let two = cluster.start::<App<2>>(2);
-    for pending in [2, 0, 1].map(|command| two.propose(command)) {
+    let others = [1, 2].map(|id| cluster.start::<App<2>>(id));
+    assert_eq!(outcome(others[0].propose(0)), Ok(2));
+    stop(others);
+    let lagging = cluster.start::<App<2>>(3);
+    let proposals = [2, 0, 1].map(|command| lagging.propose(command));
+    assert_eq!(lagging.status().cluster_version, 0);
+    let _others = [1, 2].map(|id| cluster.start::<App<2>>(id));
+    for pending in proposals {
         assert_eq!(outcome(pending), Ok(2));
     }
     assert_eq!(
-        outcome(two.read(|app| app.0.clone())).unwrap(),
+        outcome(lagging.read(|app| app.0.clone())).unwrap(),
         [0, 2, 0, 1]
     );
 }
@@ -414,12 +416,16 @@ fn undecodable_command_pauses_only_the_old_replica() {
     assert!(error.message.contains("needs an upgrade"), "{error}");
 
     // Replica 2 now needs its vote and its acknowledgements.
-    stop([three]);
-    let two = {
-        stop([two]);
-        cluster.start::<Careless<true>>(2)
-    };
-    outcome(two.propose(NumberOrText::Number(1))).unwrap();
+    stop([two, three]);
+    let two = cluster.start::<Careless<true>>(2);
+    common::until("a command is committed", || {
+        match outcome(two.propose(NumberOrText::Number(1))) {
+            // The paused replica may win the election, and rejects proposals until it finds a successor.
+            Err(ProposeError::DiskFull) => None,
+            result => Some(result),
+        }
+    })
+    .unwrap();
     assert!(old.status().applied < error.index);
 
     assert_eq!(outcome(old.stop()), Ok(()));

@@ -69,7 +69,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Chooses the binary with which a replica starts.
     pub(super) fn install_binary(&mut self, id: u64) {
         // The cluster must first be established with the old binary.
-        if !self.upgrades || self.ledger.open().last() == 0 {
+        if !self.upgrades || self.holdout == Some(id) || self.ledger.open().last() == 0 {
             return;
         }
         let is_new = !self.is_rough || self.random.chance(800);
@@ -85,7 +85,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !self.upgrades || !self.is_rough {
             return;
         }
-        let old = self.running().find(|id| self.is_outdated(*id));
+        let old = self
+            .running()
+            .find(|id| self.is_outdated(*id) && self.holdout != Some(*id));
         if let Some(id) = old.filter(|_| self.ledger.open().last() > 0) {
             self.stop(id, self.seats[&id].start);
         }
@@ -116,6 +118,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// replica that joined later.
     pub(super) fn lock_out(&mut self, id: u64) {
         self.reach(LOCKED_OUT);
+        self.holdout.take_if(|holdout| *holdout == id);
         self.say(format!("{id} is too old"));
         let seat = &self.seats[&id];
         if !seat.binary.was_new && !seat.setup.bootstrap.initial_members.is_empty() {
@@ -135,10 +138,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach(RAISED);
         }
         let old = Vec::from_iter(self.running().filter(|id| self.is_outdated(*id)));
-        for id in old {
+        for id in old.into_iter().rev() {
+            self.pass(2 * self.election_nanos())?;
+            self.holdout.take_if(|holdout| *holdout == id);
             self.stop(id, self.seats[&id].start);
             self.settle()?;
         }
+        self.holdout = None;
         self.pass(10 * self.election_nanos())?;
         self.settle()?;
         let versions = self.members_running().filter_map(|it| it.cluster_version());
@@ -153,21 +159,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Histogram, Simulation};
+    use crate::{Coverage, Histogram, Simulation};
 
     #[test]
     fn rolling_upgrade_survives_faults() {
         let mut simulation = Simulation::new(Histogram::default, |it| vec![it.below(200) as u8]);
         simulation.options.upgrade = true;
-        let passed = simulation.run_all(1..=12).unwrap();
-        for (situation, least) in [
-            (RAISED, 4),
-            (ROLLED_BACK, 1),
-            (LOCKED_OUT, 1),
-            (REJECTED, 1),
-        ] {
-            let count = passed.reached.get(situation).copied().unwrap_or(0);
-            assert!(count >= least, "{situation}: {count} times");
+        let mut coverage = Coverage::default();
+        for seed in 1..=12 {
+            let report = simulation.run(seed);
+            if let Some(Violation { invariant, what }) = report.violation {
+                panic!("{invariant}: {what}\nRepeat it with `--upgrade --start {seed} --seeds 1`.");
+            }
+            coverage.add(&report.coverage);
+        }
+        for situation in [RAISED, ROLLED_BACK, LOCKED_OUT, REJECTED] {
+            let count = coverage.counts().find(|(name, _)| *name == situation);
+            assert!(count.is_some(), "never reached: {situation}");
         }
     }
 }

@@ -158,6 +158,8 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     is_recorded: bool,
     /// Whether the run includes a rolling upgrade.
     pub(super) upgrades: bool,
+    /// A replica that keeps the old binary until all others are upgraded and all faults have ended.
+    pub(super) holdout: Option<u64>,
     /// How often durable state machines store their state: see [`Setup`].
     stored_every: u64,
     pub(super) timing: Timing,
@@ -237,6 +239,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             records: BTreeMap::new(),
             is_recorded: options.record,
             upgrades: options.upgrade,
+            holdout: seed.is_multiple_of(2).then_some(1),
             stored_every,
             timing,
             drift,
