@@ -8,16 +8,22 @@ use little_raft_core::{Position, ReplicaId};
 use thiserror::Error;
 
 pub use self::client::ClientError;
-pub use self::heal::HealError;
+
 pub use self::propose::{ProposeError, UnknownCause};
 pub use self::start::StartError;
 pub use crate::entry_id::EntryId;
 use crate::pending::Abandoned;
 
 mod client;
-mod heal;
+
 mod propose;
 mod start;
+
+/// Follows the description of a corrupt log or snapshot that has not been repaired.
+const CORRUPTION_HINT: &str = "this replica can't be trusted with its votes and entries any more: while a \
+    majority of the others is up, it heals by itself, or else remove it from its group, move the \
+    directory aside and add it anew; otherwise keep all directories, and recover the group or \
+    restore a backup";
 
 /// A limit on what may wait at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -80,6 +86,9 @@ pub enum ReadError {
     /// The replica has stopped.
     #[error("the replica has stopped; its status says why")]
     Stopped,
+    /// The replica is repairing corrupt data.
+    #[error("the replica is repairing corrupt data; try again later, or use another replica")]
+    Repairing,
     /// The log no longer contains the entry.
     #[error("entry {index} is no longer in the log; read the state and resume after its index")]
     Compacted {
@@ -204,6 +213,9 @@ pub enum MembersError {
     /// The replica has stopped.
     #[error("the replica has stopped; nothing was changed, its status says why")]
     Stopped,
+    /// The replica is repairing corrupt data.
+    #[error("the replica is repairing corrupt data; nothing was changed, try another replica")]
+    Repairing,
     /// It was changed, but these have not caught up in time: they become voters once they have. Whoever they are to
     /// replace votes until then.
     #[error(
@@ -347,12 +359,23 @@ pub enum StopReason {
     /// Its log or a snapshot could not be written or read.
     #[error("its storage failed: {0}")]
     Storage(Arc<str>),
-    /// Its log or a snapshot is not what was written. It can heal.
-    #[error("{0}")]
+    /// The log is corrupt, and was not repaired.
+    #[error("{0}; {CORRUPTION_HINT}")]
     Damaged(Arc<str>),
-    /// Its newest snapshot is not what was written, and its log is whole. It can heal, and keeps its vote.
-    #[error("{0}")]
+    /// The newest snapshot is corrupt, and was not repaired. The log is intact.
+    #[error("{0}; {CORRUPTION_HINT}")]
     DamagedSnapshot(Arc<str>),
+    /// The state machine reported that its state is corrupt, and it was not repaired.
+    #[error("its state is corrupt: {0}")]
+    DamagedState(Arc<str>),
+    /// The replica moved its corrupt data aside, but then failed to start.
+    #[error("it failed to restart after a repair: {error}")]
+    RestartFailed {
+        /// The message of the [`StartError`].
+        error: Arc<str>,
+        /// Whether data is still corrupt or missing.
+        is_corrupt: bool,
+    },
     /// The state machine reported an error.
     #[error("its state machine failed: {0}")]
     Machine(Arc<str>),

@@ -74,7 +74,7 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// Return an error only for a local I/O failure, and report an invalid command in the response.
     /// An error pauses applying on this replica, and the command is retried with backoff, so a
     /// failed attempt must be safe to repeat. [`io::ErrorKind::InvalidData`] means that the local
-    /// state is corrupt, and is not retried.
+    /// state is corrupt, and starts a repair instead.
     fn apply(&mut self, command: Self::Command, context: &Context) -> io::Result<Self::Response>;
 
     /// Returns a consistent view of the current state, which is written out in the background.
@@ -134,8 +134,8 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     ///
     /// # Errors
     /// [`io::ErrorKind::StorageFull`] and [`io::ErrorKind::QuotaExceeded`] pause applying, so the
-    /// call must be safe to repeat after them. Any other error stops the replica, because a failed
-    /// fsync must not be retried.
+    /// call must be safe to repeat after them. [`io::ErrorKind::InvalidData`] starts a repair. Any
+    /// other error stops the replica, because a failed fsync must not be retried.
     fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()>;
 
     /// Returns the arguments of the last [`commit`](Self::commit) that would survive a power

@@ -1,10 +1,13 @@
 //! From a description to a running replica. `checks.rs` finds what contradicts itself, `joining.rs` asks the group
-//! to join, and `healing.rs` starts a member that has lost data.
+//! to join, `healing.rs` starts a member that has lost data, and `supervisor.rs` restarts it after a repair.
 
 mod checks;
 mod cluster;
 mod healing;
 mod joining;
+mod relay;
+mod state_dir;
+mod supervisor;
 
 use little_raft_engine::raw::Kind;
 use std::marker::PhantomData;
@@ -15,10 +18,13 @@ use little_raft_core::{Config, Identity, Member, Message, ReplicaId, Timing};
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
 
+use self::relay::Relay;
+use self::state_dir::Layout;
+use self::supervisor::{Started, Supervisor};
 use crate::clock;
-use crate::heal::Healing;
 use crate::heal::keeper::MarkKeeper;
-use crate::options::{BootstrapOptions, Options};
+use crate::heal::{Healing, Interrupt};
+use crate::options::{BootstrapOptions, HealingOptions, Options};
 #[cfg(feature = "internals")]
 use crate::partition::Partition;
 use crate::random::random;
@@ -57,8 +63,16 @@ pub struct Builder<M> {
     bootstrap: BootstrapOptions,
     options: Options,
     data_dir: Option<PathBuf>,
-    heals: bool,
+    healing_options: HealingOptions,
+    /// Derived from the other settings at the start.
     healing: Option<Healing>,
+    layout: Option<Layout>,
+    /// Replaces the state machine's version when a diverged state is repaired.
+    release: Option<String>,
+    before_repair: Option<Box<dyn FnMut() + Send>>,
+    interrupt: Interrupt,
+    /// Owns the custom cluster from the start on. `cluster` is then a link to it.
+    relay: Option<Relay>,
     listen: Vec<String>,
     #[cfg(feature = "net")]
     tls: Option<Tls>,
@@ -70,7 +84,7 @@ pub struct Builder<M> {
     #[cfg(feature = "internals")]
     partition: Option<Partition>,
     listener: Option<Listener>,
-    adjust: Option<Box<dyn FnOnce(&mut Config) + Send>>,
+    adjust: Option<Box<dyn Fn(&mut Config) + Send>>,
     machine: PhantomData<fn(M)>,
 }
 
@@ -89,8 +103,13 @@ impl<M: RawStateMachine> Builder<M> {
             bootstrap: BootstrapOptions::default(),
             options: Options::default(),
             data_dir: None,
-            heals: true,
+            healing_options: HealingOptions::default(),
             healing: None,
+            layout: None,
+            release: None,
+            before_repair: None,
+            interrupt: Interrupt::default(),
+            relay: None,
             listen: Vec::new(),
             #[cfg(feature = "net")]
             tls: None,
@@ -277,13 +296,17 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Starts the replica with a state machine that stores its state on disk.
     ///
-    /// `open` opens or creates the state in the given directory, which the library owns. It must
-    /// return [`StorageError::Damaged`] if the state is corrupt. The library then moves the
-    /// directory aside, calls `open` again and fetches the state from another replica. Any other
-    /// error leaves the directory untouched.
+    /// `open` opens or creates the state in the given directory, `<data_dir>/state`, which the
+    /// library owns. It must return [`StorageError::Damaged`] if the state is corrupt. The library
+    /// then moves the directory aside, calls `open` again and fetches the state from another
+    /// replica. Any other error leaves the directory untouched.
+    ///
+    /// `open` is also called after each [repair](Self::healing) of a running replica, once the
+    /// previous state machine has been dropped. Nothing else may keep its files open.
     ///
     /// # Errors
-    /// As for [`start`](Self::start), and those of `open`.
+    /// As for [`start`](Self::start), and those of `open`. With a custom
+    /// [`storage`](Self::storage), [`data_dir`](Self::data_dir) has no default and must be set.
     pub fn start_durable(
         self,
         mut open: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
@@ -291,24 +314,36 @@ impl<M: RawStateMachine> Builder<M> {
     where
         M: DurableStateMachine,
     {
+        if !self.has_data_dir() {
+            return Err(StartError::NoDataDir);
+        }
+        let owns_dir = self.layout.is_none();
         self.launch(move |dir| {
-            std::fs::create_dir_all(dir)?;
+            if owns_dir {
+                state_dir::create(dir)?;
+            }
             open(dir)
         })
     }
 
     fn launch(
         mut self,
-        mut factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
+        factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.check()?;
-        let mut machine = factory(&self.chosen_data_dir().join("state"))?;
-        self.complete_healing();
+        self.relay = self.cluster.take().map(Relay::new);
+        self.cluster = self.relay.as_ref().map(Relay::link);
+        self.healing = self.plan_healing();
+        Supervisor::start(self, Box::new(factory))
+    }
+
+    /// Opens the storage and starts the threads, at the first start and after each repair.
+    fn start_runtime(&mut self, mut machine: M) -> Result<Started<M>, StartError> {
         let record = self.record_keeper();
         let notes = self
             .has_data_dir()
             .then(|| Notes::new(&self.chosen_data_dir()));
-        let (opening, bootstrap, mark) = self.open_or_repair(&mut machine)?;
+        let (opening, bootstrap, mark) = self.open_or_fetch(&mut machine)?;
         let identity = opening.identity().clone();
         let is_recovered = bootstrap.cluster != identity.cluster;
         if is_recovered && bootstrap.initial_members != identity.initial_members {
@@ -318,15 +353,10 @@ impl<M: RawStateMachine> Builder<M> {
                  before, and the recorded ones count"
             );
         }
-        let has_hosts = self.cluster.is_none();
-        if let Some(healing) = &mut self.healing {
-            // `Cluster::start` needs exclusive access.
-            healing.cluster = None;
-        }
         #[cfg_attr(not(feature = "internals"), expect(unused_mut))]
-        let mut cluster = self.take_cluster(&identity, is_recovered)?;
+        let mut cluster = self.create_cluster(&identity, is_recovered)?;
         #[cfg(feature = "internals")]
-        if let Some(partition) = self.partition.take() {
+        if let Some(partition) = self.partition.clone() {
             cluster = partition.wrap(cluster);
         }
         let is_durable = M::Kind::durable(&machine).is_some();
@@ -336,17 +366,21 @@ impl<M: RawStateMachine> Builder<M> {
         let command_bytes_max = cluster.max_message_bytes()
             - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);
         let piece_bytes = self.piece_bytes(cluster.max_message_bytes());
-        let observer = Observer::new(self.id, self.listener);
-        let mark = (self.healing).map(|healing| MarkKeeper::new(healing, identity.clone(), mark));
+        let observer = Observer::new(self.id, self.listener.clone());
+        let mark = self
+            .healing
+            .clone()
+            .map(|healing| MarkKeeper::new(healing, identity.clone(), mark));
         let keepers = Keepers {
             record,
             notes,
             mark,
         };
         let runtime = Runtime::start(begun, cluster, observer, piece_bytes, keepers)?;
-        let replica = Replica::new(runtime, command_bytes_max, has_hosts);
-        replica.answer_callers(crate::serving::answer);
-        Ok(replica)
+        Ok(Started {
+            runtime,
+            command_bytes_max,
+        })
     }
 
     /// How large a piece of a snapshot is: small enough that a slow transfer is not taken for one that has stopped.
@@ -390,13 +424,13 @@ impl<M: RawStateMachine> Builder<M> {
         self.options
             .configure(is_durable, &mut config, &mut self.engine, &mut self.applier);
         config.seed = random();
-        config.asks_for_renewal = self.heals;
+        config.asks_for_renewal = self.healing_options.enabled;
         if self.bootstrap.wait_for_all {
             config.bootstrap_wait = healing::FOR_EVER;
         }
         config.witness = M::Kind::IS_WITNESS;
         config.message_bytes_max = config.message_bytes_max.min(message_bytes_max / 2);
-        if let Some(adjust) = self.adjust.take() {
+        if let Some(adjust) = &self.adjust {
             adjust(&mut config);
         }
         config
@@ -453,7 +487,7 @@ impl Builder<Witness> {
     }
 }
 
-/// Hooks for this project's own tests.
+/// Hooks for this project's own binaries and tests.
 #[cfg(feature = "internals")]
 impl<M: RawStateMachine> Builder<M> {
     /// Starts a state machine of any kind, such as the simulator's wrappers.
@@ -465,6 +499,33 @@ impl<M: RawStateMachine> Builder<M> {
         mut factory: impl FnMut() -> M + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.launch(move |_| Ok(factory()))
+    }
+
+    /// Uses `dir` as the member's directory, of which [`data_dir`](Self::data_dir) is then a part.
+    /// The factory receives `dir` itself, which the library does not create, and a repair of the
+    /// state moves the paths in `state` aside, in that order.
+    pub fn layout(
+        mut self,
+        dir: impl Into<PathBuf>,
+        state: impl IntoIterator<Item = PathBuf>,
+    ) -> Self {
+        let (dir, state) = (dir.into(), state.into_iter().collect());
+        self.layout = Some(Layout { dir, state });
+        self
+    }
+
+    /// Gives up a diverged state only if a majority runs this release of the binary, instead of the
+    /// same [`VERSION`](RawStateMachine::VERSION) of the state machine.
+    pub fn release(mut self, release: impl Into<String>) -> Self {
+        self.release = Some(release.into());
+        self
+    }
+
+    /// Calls `hook` before each repair, once the state machine has been dropped. It may block until
+    /// other users of the state's files have closed them.
+    pub fn before_repair(mut self, hook: impl FnMut() + Send + 'static) -> Self {
+        self.before_repair = Some(Box::new(hook));
+        self
     }
 
     /// Lets `partition` disconnect the replica from its cluster.
@@ -480,7 +541,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Changes the settings of the algorithm.
-    pub fn adjust(mut self, adjust: impl FnOnce(&mut Config) + Send + 'static) -> Self {
+    pub fn adjust(mut self, adjust: impl Fn(&mut Config) + Send + 'static) -> Self {
         self.adjust = Some(Box::new(adjust));
         self
     }

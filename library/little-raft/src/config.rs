@@ -4,4 +4,4 @@ pub use little_raft_core::Timing;
 #[cfg(feature = "tls")]
 pub use little_raft_net::{Certificates, Tls};
 
-pub use crate::options::{BootstrapOptions, Options};
+pub use crate::options::{BootstrapOptions, HealingOptions, Options};

@@ -13,6 +13,9 @@ pub use crate::builtin::WalStorage;
 pub use crate::builtin::{TcpCluster, who_listens};
 pub use crate::clock::now;
 pub use crate::export::ExportedSnapshot;
+#[cfg(feature = "wal")]
+pub use crate::heal::error::HealError;
+pub use crate::heal::{Damage, Healing, drop_from_page_cache};
 pub use crate::partition::Partition;
 pub use crate::random::random;
 #[cfg(feature = "recorder")]

@@ -57,7 +57,7 @@
 pub mod cluster;
 pub mod config;
 pub mod error;
-pub mod heal;
+
 #[cfg(feature = "internals")]
 pub mod internals;
 pub mod raw;
@@ -72,6 +72,8 @@ mod client;
 mod clock;
 #[cfg(feature = "internals")]
 mod export;
+mod heal;
+mod lifecycle;
 mod members;
 mod options;
 #[cfg(feature = "internals")]

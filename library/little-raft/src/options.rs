@@ -153,3 +153,28 @@ impl Default for BootstrapOptions {
         }
     }
 }
+
+/// How a replica repairs lost or corrupt data. See [`Builder::healing`](crate::Builder::healing).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct HealingOptions {
+    /// Whether the replica repairs itself. Defaults to `true`. Otherwise corruption stops it, and
+    /// an operator has to replace it.
+    pub enabled: bool,
+    /// How often corrupt data is moved aside within 24 hours before the replica stops instead.
+    /// Defaults to 3. Repeated repairs are delayed by up to a minute.
+    pub repairs_per_day: u32,
+    /// The interval between scans of the log and the snapshots, which run at 10 MB/s and find
+    /// corruption early. Defaults to a week, and `Duration::MAX` disables them.
+    pub scrub_interval: Duration,
+}
+
+impl Default for HealingOptions {
+    fn default() -> Self {
+        Self {
+            enabled: true,
+            repairs_per_day: 3,
+            scrub_interval: Duration::from_secs(7 * 24 * 60 * 60),
+        }
+    }
+}

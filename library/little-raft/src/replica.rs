@@ -1,11 +1,13 @@
 //! The user's handle of a running replica.
 
+use std::borrow::Cow;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use little_raft_core::{Codec, EntryKind, Membership, ReplicaId, Timing};
 
+use crate::lifecycle::Lifecycle;
 use crate::members::MemberChange;
 use crate::runtime::Runtime;
 use crate::shared_status::Status;
@@ -24,6 +26,7 @@ use little_raft_engine::{
 const QUESTION_BYTES_MAX: usize = 16 << 10;
 
 /// A running replica of a state machine `M`. Cheap to clone; all clones are the same replica.
+/// They stay valid across a [repair](crate::Builder::healing).
 ///
 /// It stops when [`stop`](Self::stop) is called or its last clone is dropped. Dropping does not wait for the end. So call `stop`
 /// and wait if its directory or its address is needed again, or at the end of a program, for the others' sake.
@@ -31,8 +34,17 @@ pub struct Replica<M: RawStateMachine> {
     handle: Arc<Handle<M>>,
 }
 
+/// A reference to a replica that does not keep it running.
+pub(crate) struct WeakReplica<M: RawStateMachine>(Weak<Handle<M>>);
+
+impl<M: RawStateMachine> WeakReplica<M> {
+    pub(crate) fn upgrade(&self) -> Option<Replica<M>> {
+        self.0.upgrade().map(|handle| Replica { handle })
+    }
+}
+
 struct Handle<M: RawStateMachine> {
-    runtime: Arc<Runtime<M>>,
+    lifecycle: Arc<Lifecycle<M>>,
     command_bytes_max: usize,
     /// Members are reached at addresses of the form `host:port`.
     has_hosts: bool,
@@ -465,9 +477,26 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// When something had broken before, or did meanwhile: the reason why the replica stopped.
+    /// The stop reason, if the replica has failed. A repair in progress is interrupted, and its
+    /// cause is returned.
     pub fn stop(&self) -> Pending<(), StopReason> {
-        self.runtime().stop()
+        self.handle.lifecycle.stop()
+    }
+
+    /// Starts a repair of the state, or stops the replica, if `find` describes corruption.
+    ///
+    /// `find` runs on the apply thread and inspects the current state machine, so a late report
+    /// about its predecessor has no effect.
+    #[cfg(feature = "internals")]
+    pub fn report_damage(&self, find: impl FnOnce(&M) -> Option<String> + Send + 'static) {
+        self.runtime().report_damage(find);
+    }
+
+    /// Whether requests are currently rejected because of a repair. A change raises
+    /// [`Status::revision`].
+    #[cfg(feature = "internals")]
+    pub fn is_repairing(&self) -> bool {
+        self.runtime().status.is_repairing()
     }
 
     /// Answers programs outside of the group from now on, as long as somebody holds this replica.
@@ -475,8 +504,8 @@ impl<M: RawStateMachine> Replica<M> {
         &self,
         answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
     ) {
-        let handle = Arc::downgrade(&self.handle);
-        let replica = move || handle.upgrade().map(|handle| Self { handle });
+        let weak = self.downgrade();
+        let replica = move || weak.upgrade();
         let answer = Box::new(move |request| answer(&replica, request));
         self.runtime().answer_callers(answer);
     }
@@ -486,15 +515,23 @@ impl<M: RawStateMachine> Replica<M> {
         self.handle.command_bytes_max
     }
 
-    /// The parts that its threads share.
-    pub(crate) fn runtime(&self) -> &Arc<Runtime<M>> {
-        &self.handle.runtime
+    /// Returns the current runtime, which a repair replaces.
+    pub(crate) fn runtime(&self) -> Cow<'_, Arc<Runtime<M>>> {
+        self.handle.lifecycle.runtime()
     }
 
-    pub(crate) fn new(runtime: Arc<Runtime<M>>, command_bytes_max: usize, has_hosts: bool) -> Self {
+    pub(crate) fn downgrade(&self) -> WeakReplica<M> {
+        WeakReplica(Arc::downgrade(&self.handle))
+    }
+
+    pub(crate) fn new(
+        lifecycle: Arc<Lifecycle<M>>,
+        command_bytes_max: usize,
+        has_hosts: bool,
+    ) -> Self {
         Self {
             handle: Arc::new(Handle {
-                runtime,
+                lifecycle,
                 command_bytes_max,
                 has_hosts,
             }),
@@ -518,6 +555,6 @@ impl<M: RawStateMachine> fmt::Debug for Replica<M> {
 
 impl<M: RawStateMachine> Drop for Handle<M> {
     fn drop(&mut self) {
-        drop(self.runtime.stop());
+        drop(self.lifecycle.stop());
     }
 }

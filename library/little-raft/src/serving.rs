@@ -114,7 +114,7 @@ fn serve<M: RawStateMachine>(
         Request::About => Ok(about(&replica()?)),
         Request::Join(newcomer) => joining::add(replica, newcomer)?,
         Request::Piece { id, index_min, .. } => {
-            let runtime = replica()?.runtime().clone();
+            let runtime = replica()?.runtime().into_owned();
             piece(&runtime, id, index_min, time).map_err(|text| Failure::Refused(text.into()))
         }
     })

@@ -1,6 +1,7 @@
 //! The status of a replica, and a way to watch it.
 
 mod pace;
+mod repair;
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -68,11 +69,11 @@ pub struct Status {
     pub fitting_timing: Timing,
     /// The last replica that refused this one, and its reason, as long as this one has no leader.
     pub refused: Option<Refused>,
-    /// Its last [repair](crate::heal), which may still be under way.
+    /// The last [repair](crate::Builder::healing), which may still be in progress.
     pub repair: Option<Repair>,
     /// The I/O error that has paused applying, until a retry succeeds.
     pub apply_error: Option<ApplyError>,
-    /// Why it no longer runs; nothing while it does.
+    /// Why the replica has stopped for good. A repair does not set it.
     pub stopped: Option<StopReason>,
 }
 
@@ -173,6 +174,10 @@ struct Inner {
     updates: u64,
     conditions: Vec<Condition>,
     pace: Pace,
+    /// The repair that follows this runtime's end. It hides the stop reason.
+    repairing: Option<Repair>,
+    /// The status of the runtime that has replaced this one.
+    successor: Option<Arc<SharedStatus>>,
 }
 
 impl SharedStatus {
@@ -215,6 +220,8 @@ impl SharedStatus {
                 updates: 0,
                 conditions: Vec::new(),
                 pace: Pace::default(),
+                repairing: None,
+                successor: None,
             }),
         }
     }
@@ -229,8 +236,13 @@ impl SharedStatus {
     }
 
     pub(crate) fn set_repair(&self, repair: Option<Repair>) {
-        self.lock().status.repair = repair;
-        self.look_at_conditions();
+        let mut inner = self.lock();
+        if inner.status.repair != repair {
+            inner.status.repair = repair;
+            inner.status.revision += 1;
+            drop(inner);
+            self.look_at_conditions();
+        }
     }
 
     pub(crate) fn set_apply_error(&self, error: Option<ApplyError>) {
@@ -280,6 +292,10 @@ impl SharedStatus {
         let mut seen = None;
         while !conditions.is_empty() {
             let mut inner = self.lock();
+            if let Some(successor) = inner.successor.clone() {
+                drop(inner);
+                return successor.check(conditions);
+            }
             if seen == Some(inner.updates) {
                 return inner.conditions.append(&mut conditions);
             }
@@ -367,12 +383,14 @@ impl SharedStatus {
         }
     }
 
-    /// Publishes why the replica stopped. The first reason stays. Returns whether this is the first.
-    pub(crate) fn stopped(&self, reason: StopReason) -> bool {
+    /// Publishes why the runtime has ended, or instead the repair that follows. Only the first call
+    /// has an effect, and returns `true`.
+    pub(crate) fn stopped(&self, reason: StopReason, repair: Option<Repair>) -> bool {
         let mut inner = self.lock();
         let is_first = inner.status.stopped.is_none();
         if is_first {
             inner.status.stopped = Some(reason);
+            inner.repairing = repair;
             inner.status.leader = None;
             inner.status.state = State::Follower;
             inner.status.followers.clear();
@@ -395,7 +413,7 @@ impl SharedStatus {
     /// does.
     fn status_in(&self, inner: &Inner) -> Status {
         let applied = self.applier.applied.load(Ordering::Acquire);
-        Status {
+        let mut status = Status {
             last: inner.status.last.max(applied),
             durable: inner.status.durable.max(applied),
             committed: inner.status.committed.max(applied),
@@ -406,7 +424,12 @@ impl SharedStatus {
             flush: inner.pace.flush(),
             fitting_timing: inner.pace.fitting(),
             ..inner.status.clone()
+        };
+        if inner.repairing.is_some() {
+            status.repair.clone_from(&inner.repairing);
+            status.stopped = None;
         }
+        status
     }
 }
 
@@ -448,7 +471,7 @@ mod tests {
         }
         shared.set_repair(None);
         assert_eq!(shared.lock().conditions.len(), 1);
-        shared.stopped(StopReason::Requested);
+        shared.stopped(StopReason::Requested, None);
         assert!(waiting.wait().is_ok());
     }
 }

@@ -122,7 +122,6 @@ impl Inbox {
     }
 
     /// Tells the observer of an event.
-    #[cfg(any(feature = "net", feature = "internals"))]
     pub(crate) fn tell(&self, event: &Event) {
         self.target.tell(event);
     }

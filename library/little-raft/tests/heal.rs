@@ -12,9 +12,10 @@ use std::{fs, io};
 
 use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
+use little_raft::config::HealingOptions;
 use little_raft::error::{StartError, StopReason, StorageError};
-use little_raft::heal::{Damage, HealError, Healing};
-use little_raft::internals::WalStorage;
+use little_raft::internals::{Damage, HealError, Healing, WalStorage};
+use little_raft::raw::RawStateMachine;
 use little_raft::status::Event;
 use little_raft::storage::{Bootstrap, Storage, Write};
 use little_raft::{Builder, Replica};
@@ -29,18 +30,18 @@ struct Group {
     members: Vec<(u64, String)>,
     /// The warnings and the repairs of all replicas, as text.
     told: Arc<Mutex<Vec<String>>>,
-    adjust: fn(Healing) -> Healing,
+    adjust: fn(&mut HealingOptions),
     dir: Dir,
     _bound: Bound,
 }
 
 impl Group {
     fn new(name: &str) -> Self {
-        Self::with(name, 3, |healing| healing)
+        Self::with(name, 3, |_| {})
     }
 
     /// Starts a group that has two commands, and whose members have their marks.
-    fn with(name: &str, count: u64, adjust: fn(Healing) -> Healing) -> Self {
+    fn with(name: &str, count: u64, adjust: fn(&mut HealingOptions)) -> Self {
         let mut group = Self {
             replicas: (0..count).map(|_| None).collect(),
             members: members(count),
@@ -61,7 +62,9 @@ impl Group {
     }
 
     fn healing(&self, id: u64) -> Healing {
-        (self.adjust)(Healing::new(self.data(id)))
+        let mut options = HealingOptions::default();
+        (self.adjust)(&mut options);
+        Healing::new(self.data(id)).options(options)
     }
 
     fn builder(&self, id: u64) -> Builder<Journal> {
@@ -71,7 +74,9 @@ impl Group {
                 told.lock().expect("no panic").push(event.to_string());
             }
         };
-        let builder = Replica::builder(id).healing(self.healing(id));
+        let builder = Replica::builder(id)
+            .data_dir(self.data(id))
+            .healing(self.adjust);
         builder.timing(timing()).observer(hear)
     }
 
@@ -200,7 +205,7 @@ fn damaged_data_stays_while_the_group_needs_it() {
 
 #[test]
 fn repairs_have_a_daily_limit() {
-    let mut group = Group::with("heal-limit", 3, |it| it.repairs_per_day(1));
+    let mut group = Group::with("heal-limit", 3, |it| it.repairs_per_day = 1);
     for is_repaired in [true, false] {
         group.propose(3, "one more");
         group.stop(3);
@@ -245,7 +250,7 @@ fn a_copy_of_a_member_that_answers_is_not_renewed() {
 
 #[test]
 fn rot_is_found_while_the_member_runs() {
-    let often = |it: Healing| it.scrub_interval(Duration::from_millis(50));
+    let often = |it: &mut HealingOptions| it.scrub_interval = Duration::from_millis(50);
     let mut group = Group::with("heal-rot", 3, often);
     group.propose(3, "the third");
     // The group needs this member now, so it runs on.
@@ -257,19 +262,13 @@ fn rot_is_found_while_the_member_runs() {
     group.propose(3, "it still votes");
 
     group.start(2);
-    let reason = until("it stops", || group.at(3).status().stopped);
-    assert!(matches!(reason, StopReason::Damaged(_)), "{reason}");
-    let stopped = group.replicas[2].take().expect("it ran").stop();
-    assert_eq!(outcome(stopped), Err(reason.clone()));
-    let damage = Damage::of(&reason).expect("it is damage");
-    group.healing(3).repair(&damage).expect("it is repaired");
-    group.start(3);
+    until("a repair", || group.at(3).status().repair);
     group.await_whole(3);
 }
 
 #[test]
 fn a_state_that_differs_gives_way_only_to_the_same_version() {
-    let mut group = Group::with("heal-differs", 3, |it| it.version("1"));
+    let mut group = Group::new("heal-differs");
     group.stop(3);
     let differs = Damage::Differs("a test".into());
     let refused = group.healing(3).version("2").repair(&differs);
@@ -277,7 +276,11 @@ fn a_state_that_differs_gives_way_only_to_the_same_version() {
         matches!(refused, Err(HealError::OtherVersion(_))),
         "{refused:?}"
     );
-    group.healing(3).repair(&differs).expect("it is repaired");
+    group
+        .healing(3)
+        .version(Journal::VERSION.to_string())
+        .repair(&differs)
+        .expect("it is repaired");
     group.start(3);
     group.await_whole(3);
     let repair = group.at(3).status().repair.expect("it was repaired");
@@ -315,7 +318,7 @@ fn the_only_initial_member_does_not_begin_its_group_again() {
     fs::remove_dir_all(group.data(1)).expect("it is there");
     let alone = group.try_to_start(1).map(drop);
     assert!(
-        matches!(alone, Err(StartError::Heal(HealError::FormerMember { .. }))),
+        matches!(alone, Err(StartError::FormerMember { .. })),
         "{alone:?}"
     );
     group.replicas[1] = join(&group, 2);
@@ -436,8 +439,8 @@ fn a_state_that_ends_before_the_log_is_refused_and_damaged_data_stays() {
 
 #[test]
 fn a_rotten_snapshot_is_found_while_the_member_runs() {
-    let often = |it: Healing| it.scrub_interval(Duration::from_millis(50));
-    let mut group = Group::with("heal-rotten-snapshot", 3, often);
+    let often = |it: &mut HealingOptions| it.scrub_interval = Duration::from_millis(50);
+    let group = Group::with("heal-rotten-snapshot", 3, often);
     group.compact(3);
     let members = group.at(3).status().members_version;
     let [older, newest] = &group.snapshots(3)[..] else {
@@ -448,12 +451,7 @@ fn a_rotten_snapshot_is_found_while_the_member_runs() {
     group.propose(3, "it runs on");
 
     flip_a_bit(newest);
-    let reason = until("it stops", || group.at(3).status().stopped);
-    let stopped = group.replicas[2].take().expect("it ran").stop();
-    assert_eq!(outcome(stopped), Err(reason.clone()));
-    let damage = Damage::of(&reason).expect("it is damage");
-    group.healing(3).repair(&damage).expect("it is repaired");
-    group.start(3);
+    until("a repair", || group.at(3).status().repair);
     group.await_whole(3);
     assert_eq!(group.commands(3), group.commands(1));
     assert_eq!(group.at(3).status().members_version, members);
@@ -499,7 +497,7 @@ fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
 
 #[test]
 fn zeroed_log_tail_is_detected_after_a_clean_stop() {
-    let mut group = Group::with("heal-zeroed", 1, |it| it);
+    let mut group = Group::with("heal-zeroed", 1, |_| {});
     group.stop(1);
     zero_from_first_command(&group.data(1).join(FIRST_SEGMENT));
     assert!(is_damage(group.try_to_start(1)));
@@ -508,7 +506,7 @@ fn zeroed_log_tail_is_detected_after_a_clean_stop() {
 /// The copy is what a crash would leave behind. The log is never idle.
 #[test]
 fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
-    let group = Group::with("heal-zeroed-busy", 1, |it| it);
+    let group = Group::with("heal-zeroed-busy", 1, |_| {});
     until("a checkpoint covers the first command", || {
         group.propose(1, "one more");
         let copy = Dir::new("heal-zeroed-copy");
@@ -593,7 +591,7 @@ fn unreadable_member_file_is_not_treated_as_missing() {
     fs::create_dir_all(dir.0.join("data.member")).expect("creates");
     let found = Healing::new(dir.0.join("data")).former_member();
     assert!(
-        matches!(found, Err(HealError::Unreadable { .. })),
+        matches!(found, Err(StartError::UnreadableMemberFile { .. })),
         "{found:?}"
     );
 }

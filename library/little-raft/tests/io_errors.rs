@@ -192,7 +192,10 @@ fn corruption_and_failed_sync_stop_the_replica_without_a_skip() {
         assert!(outcome(replica.propose("write".into())).is_err());
         until("the replica to stop", || replica.status().stopped);
         let reason = outcome(replica.stop());
-        assert!(matches!(reason, Err(StopReason::Machine(_))), "{reason:?}");
+        match kind {
+            ErrorKind::InvalidData => assert!(matches!(reason, Err(StopReason::DamagedState(_)))),
+            _ => assert!(matches!(reason, Err(StopReason::Machine(_))), "{reason:?}"),
+        }
         assert!(!dir.0.join("skips").exists());
     }
 }

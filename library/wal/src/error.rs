@@ -8,9 +8,7 @@ use little_raft_core::ReplicaId;
 /// A place in a file whose bytes are not those that were flushed (rule 3).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} is damaged at byte {offset}: {what}; this replica can't be trusted with its votes and entries any more: \
-     while a majority of the others is up, it heals by itself, or else remove it from its group, move the directory aside and add \
-     it anew; otherwise keep all directories, and recover the group or restore a backup",
+    "{} is damaged at byte {offset}: {what}",
     file.display()
 )]
 pub struct Damage {

@@ -7,7 +7,7 @@ use little_raft_core::{Input, Now, Refusal, State};
 
 use super::Engine;
 use crate::after;
-use crate::error::{Bound, ProposeError, ReadError, TransferError};
+use crate::error::{Bound, MembersError, ProposeError, ReadError, TransferError};
 use crate::inputs::TransferRequest;
 use crate::pending::{Answer, Wait};
 use crate::raw::RawStateMachine;
@@ -167,10 +167,33 @@ impl<M: RawStateMachine> Engine<M> {
 
     /// The end: gives all waits that can be ended as far as rule 9 allows.
     pub fn stop(&mut self, is_removed: bool) -> EndedWaits {
+        self.end(is_removed, false)
+    }
+
+    /// Like [`stop`](Self::stop), for a replica that continues with a new engine after a repair.
+    pub fn stop_for_repair(&mut self) -> EndedWaits {
+        self.end(false, true)
+    }
+
+    fn end(&mut self, is_removed: bool, is_repairing: bool) -> EndedWaits {
+        let (propose, read, members) = match is_repairing {
+            true => (
+                ProposeError::Repairing,
+                ReadError::Repairing,
+                MembersError::Repairing,
+            ),
+            false => (
+                ProposeError::Stopped,
+                ReadError::Stopped,
+                MembersError::Stopped,
+            ),
+        };
         let mut ended = mem::take(&mut self.outputs.ended);
-        self.proposals.stop(&mut ended);
-        self.reads.stop(&mut ended);
-        self.changes.stop(&self.raft, is_removed, &mut ended);
+        self.proposals.stop(&propose, &mut ended);
+        self.reads.stop(&read, &mut ended);
+        self.questions.stop(&read, &mut ended);
+        self.changes
+            .stop(&self.raft, is_removed, &members, &mut ended);
         self.snapshot_sender.stop();
         ended
     }

@@ -84,6 +84,9 @@ pub enum ProposeError {
     /// The replica has stopped. Nothing was proposed.
     #[error("the replica has stopped; nothing was proposed, its status says why")]
     Stopped,
+    /// The replica is repairing corrupt data. Nothing was proposed.
+    #[error("the replica is repairing corrupt data; nothing was proposed, try another replica")]
+    Repairing,
     /// It may have been applied, or may yet be. Look at the state before proposing it again. The loss of a leader is no cause for
     /// this: the replica then finds the outcome in the log.
     #[error(

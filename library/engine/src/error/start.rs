@@ -1,12 +1,12 @@
 //! The errors of a start.
 
+use std::path::PathBuf;
 use std::{fmt, io};
 
 use little_raft_core::{ConfigError, ReplicaId};
 use thiserror::Error;
 
-use super::HealError;
-use super::{GroupLostEntries, StorageError};
+use super::{CORRUPTION_HINT, GroupLostEntries, StorageError};
 
 /// Why a replica could not start. `Debug` shows the same text: that is what people see when `main` returns the error.
 #[derive(Error)]
@@ -86,7 +86,7 @@ pub enum StartError {
     #[error("{0}")]
     GroupLostEntries(#[from] GroupLostEntries),
     /// The storage can't be opened or used.
-    #[error("{0}")]
+    #[error("{0}{hint}", hint = hint(.0))]
     Storage(#[from] StorageError),
     /// The cluster can't be reached: the port is in use, say.
     #[error("the cluster could not be started: {0}")]
@@ -105,15 +105,51 @@ pub enum StartError {
     /// The state machine could not be restored.
     #[error("the state machine could not be restored: {0}")]
     Machine(io::Error),
-    /// A snapshot is missing that the log continues from.
-    #[error("{0}")]
+    /// The snapshot or state that the log continues from is missing or corrupt.
+    #[error(
+        "{0}; while another member has the state, it heals by itself, or else remove this replica from \
+         its group, move its data aside and add it anew; otherwise keep all directories, and recover \
+         the group or restore a backup"
+    )]
     Damaged(String),
-    /// A durable state machine has not kept what the library gave it.
-    #[error("the state machine kept no valid library state: {0}")]
+    /// The state of a durable state machine is corrupt, and was not repaired.
+    #[error("{0}")]
     DamagedState(String),
-    /// A member has lived in the data directory, and this replica must not begin in its place.
-    #[error(transparent)]
-    Heal(#[from] HealError),
+    /// A durable state machine has no directory, because the storage is a custom one.
+    #[error("a durable state machine needs a directory; set `data_dir`")]
+    NoDataDir,
+    /// The data directory used to be a mounted volume, and is not mounted now.
+    #[error(
+        "{} was a mounted volume, and is none now; mount it and start again, or delete {} if the volume is gone for good",
+        dir.display(), member_file.display()
+    )]
+    NotMounted {
+        /// The data directory.
+        dir: PathBuf,
+        /// The member file next to it.
+        member_file: PathBuf,
+    },
+    /// The data directory is empty, but it belonged to a member of a cluster that is unreachable.
+    #[error(
+        "the data directory is empty, but member {id} of cluster {cluster:016x} has lived here, and no other member answers; start \
+         again when one is up, or delete {} to begin a new, empty group", member_file.display()
+    )]
+    FormerMember {
+        /// The former member.
+        id: ReplicaId,
+        /// Its cluster.
+        cluster: u64,
+        /// The member file that records it.
+        member_file: PathBuf,
+    },
+    /// The member file exists but cannot be read.
+    #[error("cannot read the member file {}: {source}", path.display())]
+    UnreadableMemberFile {
+        /// The file.
+        path: PathBuf,
+        /// The error of the operating system.
+        source: io::Error,
+    },
     /// A thread could not be started.
     #[error("a thread could not be started: {0}")]
     Thread(io::Error),
@@ -125,5 +161,12 @@ pub enum StartError {
 impl fmt::Debug for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+fn hint(error: &StorageError) -> String {
+    match error {
+        StorageError::Damaged(_) => format!("; {CORRUPTION_HINT}"),
+        _ => String::new(),
     }
 }

@@ -135,7 +135,7 @@ impl<M: RawStateMachine> Replicated<M> {
         let position = self.at.position;
         let commit = || M::Kind::commit(&mut self.machine, position, &library);
         let committed = self.retry.run(position.index, is_disk_full, commit);
-        committed.map_err(machine_failed)
+        committed.map_err(write_failed)
     }
 
     /// Rule 10: a snapshot is installed whole, and never rolls the state back. `open` is called
@@ -240,7 +240,7 @@ impl<M: RawStateMachine> Replicated<M> {
             response
         };
         let response = self.retry.run(context.index, is_not_corruption, attempt);
-        response.map_err(machine_failed)
+        response.map_err(write_failed)
     }
 
     /// Stops a replica that has applied an entry which the group skips.
@@ -348,6 +348,14 @@ fn unreadable(what: &str, position: Position) -> StopReason {
         "the {what} at {position} can't be read: it was written by a newer version, or is damaged"
     );
     StopReason::Storage(text.into())
+}
+
+/// Returns the stop reason for an error of `apply` or `commit`.
+fn write_failed(error: io::Error) -> StopReason {
+    match is_not_corruption(&error) {
+        true => machine_failed(error),
+        false => StopReason::DamagedState(error.to_string().into()),
+    }
 }
 
 fn machine_failed(error: io::Error) -> StopReason {

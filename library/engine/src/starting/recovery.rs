@@ -61,8 +61,7 @@ pub fn recover<M: RawStateMachine>(
         let damage = damage_of(files, begins);
         return Err(StartError::Damaged(format!(
             "the log begins after {begins}, but the newest state is from {ends}: a snapshot is missing or damaged \
-             ({damage}); while another member has the state, it heals by itself, or else remove this replica from its group, \
-             move its data aside and add it anew; otherwise keep all directories, and recover the group or restore a backup"
+             ({damage})"
         )));
     }
     let mut reset = None;
@@ -96,7 +95,7 @@ fn check_no_entries_lost(at: &Base, opened: &Opened) -> Result<(), StorageError>
     }
     let text = format!(
         "the log has lost entries: the state machine has applied {}, which is not in the log (last \
-         index: {}); keep the data directory, because its state may be the newest copy",
+         index: {}), so its state may be the newest copy",
         at.position, log.last
     );
     Err(StorageError::Damaged(text.into()))
@@ -119,9 +118,10 @@ fn own_base<M: RawStateMachine>(machine: &M, log: &Base) -> Result<(Base, Sessio
     };
     match M::Kind::durable(machine) {
         Some((position, library)) if position.index > 0 => {
-            let (base, sessions) = library
-                .read()
-                .map_err(|error| StartError::DamagedState(error.to_string()))?;
+            let (base, sessions) = library.read().map_err(|error| {
+                let text = format!("the state machine kept no valid library state: {error}");
+                StartError::DamagedState(text)
+            })?;
             Ok((Base { position, ..base }, sessions))
         }
         _ => Ok((begin, Sessions::default())),

@@ -104,9 +104,17 @@ impl Changes {
     }
 
     /// Ends all changes, because the replica stops; perhaps because it `has_left` the group.
-    pub fn stop(&mut self, raft: &Raft, has_left: bool, ended: &mut EndedWaits) {
+    pub fn stop(
+        &mut self,
+        raft: &Raft,
+        has_left: bool,
+        error: &MembersError,
+        ended: &mut EndedWaits,
+    ) {
         let left = has_left.then_some(raft);
-        self.open.drain(..).for_each(|open| open.stop(left, ended));
+        self.open
+            .drain(..)
+            .for_each(|open| open.stop(left, error, ended));
     }
 }
 

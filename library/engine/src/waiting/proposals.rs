@@ -274,10 +274,10 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     /// Ends all waits, because the replica stops.
-    pub fn stop(&mut self, ended: &mut EndedWaits) {
+    pub fn stop(&mut self, error: &ProposeError, ended: &mut EndedWaits) {
         self.fail_sent(.., ProposeError::Unknown(UnknownCause::Stopped), ended);
         for submission in std::mem::take(&mut self.unsent) {
-            self.fail(submission, ProposeError::Stopped, ended);
+            self.fail(submission, error.clone(), ended);
         }
     }
 

@@ -101,6 +101,14 @@ impl Questions {
             .sum();
     }
 
+    /// Fails all questions of this replica's users, because the engine stops.
+    pub fn stop(&mut self, error: &ReadError, ended: &mut EndedWaits) {
+        for (_, answer) in std::mem::take(&mut self.asked).into_values() {
+            let error = error.clone();
+            ended.add(move || answer.send(Err(error)));
+        }
+    }
+
     /// Returns how many users wait.
     pub fn open(&self) -> usize {
         self.asked.len()

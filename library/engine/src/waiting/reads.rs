@@ -106,10 +106,11 @@ impl<M: 'static> Reads<M> {
     }
 
     /// Ends all of them, because the replica stops.
-    pub fn stop(&mut self, ended: &mut EndedWaits) {
+    pub fn stop(&mut self, error: &ReadError, ended: &mut EndedWaits) {
         let numbered = self.asked.drain(..).chain(self.confirmed.drain(..));
         for task in numbered.map(|(_, task)| task).chain(self.unsent.drain(..)) {
-            ended.add(move || task.fail(ReadError::Stopped));
+            let error = error.clone();
+            ended.add(move || task.fail(error));
         }
     }
 }

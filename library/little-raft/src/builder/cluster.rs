@@ -12,13 +12,13 @@ use little_raft_engine::raw::RawStateMachine;
 
 impl<M: RawStateMachine> Builder<M> {
     /// Returns the cluster, which has not started yet.
-    pub(super) fn take_cluster(
-        &mut self,
+    pub(super) fn create_cluster(
+        &self,
         identity: &Identity,
         is_recovered: bool,
     ) -> Result<Arc<dyn Cluster>, StartError> {
-        if let Some(cluster) = self.cluster.take() {
-            return Ok(cluster);
+        if let Some(relay) = &self.relay {
+            return Ok(relay.link());
         }
         let addresses: BTreeMap<ReplicaId, String> = self
             .members
@@ -38,8 +38,8 @@ impl<M: RawStateMachine> Builder<M> {
             let mut others = others.iter();
             let cluster = bound.and_then(|it| others.try_fold(it, |it, other| it.and_on(other)));
             let cluster = cluster.map_err(StartError::Cluster)?;
-            let cluster = cluster.secured_by(self.tls.take());
-            Ok(Arc::new(match self.address.take() {
+            let cluster = cluster.secured_by(self.tls.clone());
+            Ok(Arc::new(match self.address.clone() {
                 Some(address) => cluster.reached_at(address),
                 None => cluster,
             }))

@@ -6,8 +6,11 @@ use little_raft_core::Member;
 
 use super::Builder;
 use crate::clock;
+#[cfg(feature = "wal")]
+use crate::heal::error::HealError;
 use crate::heal::mark::{Mark, now};
-use crate::heal::{HealError, Healing};
+use crate::heal::{Damage, Healing};
+use crate::options::HealingOptions;
 use crate::random::random;
 use little_raft_engine::Opening;
 use little_raft_engine::error::StartError;
@@ -21,45 +24,64 @@ pub(super) const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 
 pub(super) type Open = (Opening, Bootstrap, Option<Mark>);
 
 impl<M: RawStateMachine> Builder<M> {
-    /// Whether a member that has lost data becomes whole again by itself; default: yes. See [`heal`](crate::heal).
+    /// Changes how the replica repairs lost or corrupt data, in the same way as
+    /// [`options`](Self::options).
     ///
-    /// An empty member always heals. A corrupt one needs the built-in storage, and a transport that
-    /// implements [`Cluster::request`](crate::Cluster::request).
-    pub fn heal(mut self, heals: bool) -> Self {
-        self.heals = heals;
+    /// When a replica finds that its log, a snapshot or its state is corrupt, or that its state has
+    /// diverged, it drops the state machine, moves the affected data aside, calls the factory again
+    /// and catches up from the other members. Its [`Replica`](crate::Replica) handles stay valid.
+    /// Requests fail with [`Repairing`](crate::error::ProposeError::Repairing) until it runs again,
+    /// and [`Status::repair`](crate::status::Status::repair) shows the cause.
+    ///
+    /// Data is only given up if the cluster can replace it. A corrupt state or snapshot needs one
+    /// other member, and anything else needs a majority of the others. If they do not respond
+    /// within 30 election timeouts, the replica keeps its data and stops, or fails to start.
+    ///
+    /// Repairing corruption requires the built-in storage, and a transport that implements
+    /// [`Cluster::request`](crate::Cluster::request). A replica that starts empty needs neither.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let builder = builder();
+    /// let replica = builder
+    ///     .healing(|healing| healing.repairs_per_day = 1)
+    ///     .start(Counter::default)?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn healing(mut self, change: impl FnOnce(&mut HealingOptions)) -> Self {
+        change(&mut self.healing_options);
         self
     }
 
-    /// Heals with these settings. They also give the [`data_dir`](Self::data_dir).
-    pub fn healing(mut self, healing: Healing) -> Self {
-        self.data_dir = Some(healing.log_dir.clone());
-        self.healing = Some(healing);
-        self
-    }
-
-    /// Completes the settings for healing. There are none for a storage of the user's own.
-    pub(super) fn complete_healing(&mut self) {
-        let given = self.healing.take();
-        if self.heals && self.storage.is_none() {
-            let dir = self.chosen_data_dir();
-            let healing = given.unwrap_or_else(|| Healing::new(&dir)).log_dir(dir);
-            #[cfg(feature = "net")]
-            let healing = match self.tls.clone().filter(|_| healing.tls.is_none()) {
-                Some(tls) => healing.tls(tls),
-                None => healing,
-            };
-            let mut healing = healing;
-            healing.cluster = self.cluster.clone();
-            self.healing = Some(healing);
+    /// Returns the paths and settings for repairs, which require the built-in storage.
+    pub(super) fn plan_healing(&self) -> Option<Healing> {
+        if !self.healing_options.enabled || self.storage.is_some() {
+            return None;
         }
+        let data_dir = self.chosen_data_dir();
+        let (dir, state) = match &self.layout {
+            Some(layout) => (&layout.dir, layout.state.clone()),
+            None => (&data_dir, vec![self.state_dir()]),
+        };
+        let healing = state.into_iter().fold(Healing::new(dir), Healing::state);
+        let version = self.release.clone().unwrap_or(M::VERSION.to_string());
+        let mut healing = healing
+            .log_dir(data_dir)
+            .version(version)
+            .options(self.healing_options.clone());
+        healing.interrupt = self.interrupt.clone();
+        healing.cluster = self.cluster.clone();
+        #[cfg(feature = "net")]
+        healing.tls.clone_from(&self.tls);
+        Some(healing)
     }
 
-    /// Opens the storage. A missing state is fetched. A damaged log is given up, if the group can go on without it.
-    pub(super) fn open_or_repair(&mut self, machine: &mut M) -> Result<Open, StartError> {
+    /// Opens the storage, and fetches the state if it is missing.
+    pub(super) fn open_or_fetch(&mut self, machine: &mut M) -> Result<Open, StartError> {
         match self.open(machine) {
-            Err(error) if self.fetch_state(machine, &error)? || self.repair(&error) => {
-                self.open(machine)
-            }
+            Err(error) if self.fetch_state(machine, &error)? => self.open(machine),
             opened => opened,
         }
     }
@@ -113,19 +135,19 @@ impl<M: RawStateMachine> Builder<M> {
         let is_group_up = || id == self.id && healing.is_group_up(mark);
         let is_described = |member: &Member| self.members.iter().any(|it| it.id == member.id);
         let waits_for_all_former = mark.members.members.iter().all(is_described);
-        let former = || HealError::FormerMember {
+        let former = || StartError::FormerMember {
             id,
             cluster,
-            mark: healing.mark_path(),
+            member_file: healing.mark_path(),
         };
         match self.described_cluster(storage) {
             Err(StartError::NobodyToJoin(_)) if is_group_up() => joins_again,
-            Err(StartError::NobodyToJoin(_)) if id == self.id => Err(former().into()),
+            Err(StartError::NobodyToJoin(_)) if id == self.id => Err(former()),
             // An operator may have added it to another cluster.
             described if self.joins => described,
             Ok(described) if waits_for_all_former && described.0 == cluster => Ok(described),
             _ if is_group_up() => joins_again,
-            _ => Err(former().into()),
+            _ => Err(former()),
         }
     }
 }
@@ -150,25 +172,20 @@ impl<M: RawStateMachine> Builder<M> {
         }
         let mut missing = little_raft_engine::MissingState::open(storage, &bootstrap)?;
         missing.snapshots = crate::runtime::staging::staged(missing.snapshots, machine);
-        let damage = crate::heal::Damage::State(text.clone());
+        let damage = Damage::State(text.clone());
         Ok(self.has_healed(healing.fetch_state(mark, &missing, &damage)))
     }
 
-    /// Returns whether the log that this error is about was moved aside.
-    fn repair(&self, error: &StartError) -> bool {
-        use crate::heal::Damage;
-        match (&self.healing, Damage::of_start(error)) {
-            (Some(healing), Some(damage @ Damage::Log(_))) => {
-                self.has_healed(healing.repair(&damage))
-            }
-            // The files of a state machine can't be moved while it has them open.
-            _ => false,
-        }
+    /// Returns whether the corrupt data was moved aside.
+    pub(super) fn repair(&self, damage: &Damage) -> bool {
+        let healing = self.healing.as_ref();
+        healing.is_some_and(|healing| self.has_healed(healing.repair(damage)))
     }
 
     fn has_healed(&self, outcome: Result<(), HealError>) -> bool {
         match &outcome {
             Ok(()) | Err(HealError::Alone) => {}
+            Err(_) if self.interrupt.is_set() => {}
             Err(why) => tracing::error!(id = %self.id, "this member can't heal: {why}"),
         }
         outcome.is_ok()
@@ -181,7 +198,7 @@ impl<M: RawStateMachine> Builder<M> {
         Ok(false)
     }
 
-    fn repair(&self, _: &StartError) -> bool {
+    pub(super) fn repair(&self, _: &Damage) -> bool {
         false
     }
 }

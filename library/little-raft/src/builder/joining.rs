@@ -40,7 +40,8 @@ impl<M: RawStateMachine> Builder<M> {
         let dialer = Dialer::new(self.tls.clone());
         #[cfg(not(feature = "net"))]
         let dialer = Dialer::default();
-        self.cluster.clone().unwrap_or_else(|| Arc::new(dialer))
+        let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
+        self.interrupt.wrap(cluster)
     }
 
     fn newcomer(&self) -> Result<Newcomer, StartError> {

@@ -4,8 +4,9 @@ use little_raft_core::Member;
 
 use super::keeper::DAMAGED;
 use super::mark::{Mark, now};
-use super::peers::patiently;
-use super::{Damage, HealError, Healing};
+
+use super::error::HealError;
+use super::{Damage, Healing};
 use little_raft_engine::{MissingState, SnapshotRefused};
 
 impl Healing {
@@ -22,7 +23,7 @@ impl Healing {
         }
         tracing::warn!(%id, "{damage}; this member fetches the state from another one");
         // A longer wait changes nothing about a last copy.
-        patiently(&mark, || match self.fetch_from_any(&mark, missing) {
+        self.patiently(&mark, || match self.fetch_from_any(&mark, missing) {
             Err(no_state @ HealError::NoState(_)) => Err(no_state),
             outcome => Ok(outcome),
         })??;

@@ -12,7 +12,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use little_raft_core::{Codec, Identity, Member, Membership, codec_struct};
 
-use super::{DAY, HealError, Healing, Repair};
+use little_raft_engine::error::StartError;
+
+use super::{DAY, Healing, Repair};
 
 /// The file begins with this line for people. A checksum of the rest follows.
 const HEAD: &[u8] = b"A member of a Little Raft group lives here. Delete this file only to begin a new, empty group. Format 1\n";
@@ -84,13 +86,13 @@ impl Healing {
     /// # Errors
     /// If no copy was read and one of them failed with an I/O error. Treating that as a missing
     /// mark could let a member that lost its disk bootstrap a second cluster.
-    pub(crate) fn mark(&self) -> Result<Option<Mark>, HealError> {
+    pub(crate) fn mark(&self) -> Result<Option<Mark>, StartError> {
         let mut outcome = Ok(None);
         for path in [self.mark_within()].into_iter().chain(self.mark_beside()) {
             match read(&path) {
                 Ok(Some(mark)) => return Ok(Some(mark)),
                 Err(source) if path.exists() => {
-                    outcome = Err(HealError::Unreadable { path, source });
+                    outcome = Err(StartError::UnreadableMemberFile { path, source });
                 }
                 _ => {}
             }
@@ -99,13 +101,13 @@ impl Healing {
     }
 
     /// Returns the mark, if its group had other members.
-    pub(crate) fn former_mark(&self) -> Result<Option<Mark>, HealError> {
+    pub(crate) fn former_mark(&self) -> Result<Option<Mark>, StartError> {
         let mark = self.mark()?.filter(|mark| mark.others().next().is_some());
         // A directory with its own copy was moved to another place on purpose.
         let was_mounted = mark.as_ref().is_some_and(|mark| mark.is_mounted);
         if was_mounted && !self.is_mounted() && !self.mark_within().exists() {
-            let (dir, mark) = (self.dir.clone(), self.mark_path());
-            return Err(HealError::NotMounted { dir, mark });
+            let (dir, member_file) = (self.dir.clone(), self.mark_path());
+            return Err(StartError::NotMounted { dir, member_file });
         }
         Ok(mark)
     }

@@ -1,7 +1,7 @@
 //! Finds out which of the other members are up, and what they have.
 
 use std::sync::Arc;
-use std::thread;
+
 use std::time::{Duration, Instant};
 
 use little_raft_core::{Member, RENEWAL_SILENCE, Timing};
@@ -88,24 +88,25 @@ impl Healing {
         #[cfg(not(feature = "net"))]
         let dialer = Dialer::default();
         let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
+        let cluster = self.interrupt.wrap(cluster);
         BlockingClient::new(cluster, members.into_iter().map(|it| &it.address))
     }
-}
 
-/// Makes attempts until one succeeds, for the time that the group has to answer. The others may be starting, too.
-pub(super) fn patiently<T, E>(
-    mark: &Mark,
-    mut attempt: impl FnMut() -> Result<T, E>,
-) -> Result<T, E> {
-    let end = Instant::now() + mark.patience();
-    let mut count = 0;
-    loop {
-        count += 1;
-        match attempt() {
-            Err(_) if Instant::now() < end || count < ATTEMPTS_MIN => {
-                thread::sleep(mark.timing().heartbeat)
+    /// Makes attempts until one succeeds, for the time that the group has to answer. The others may be starting, too.
+    pub(super) fn patiently<T, E>(
+        &self,
+        mark: &Mark,
+        mut attempt: impl FnMut() -> Result<T, E>,
+    ) -> Result<T, E> {
+        let end = Instant::now() + mark.patience();
+        let mut count = 0;
+        loop {
+            count += 1;
+            let outcome = attempt();
+            let has_time = Instant::now() < end || count < ATTEMPTS_MIN;
+            if outcome.is_ok() || !has_time || self.interrupt.wait(mark.timing().heartbeat) {
+                return outcome;
             }
-            outcome => return outcome,
         }
     }
 }

@@ -4,15 +4,16 @@ use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::thread;
+
 use std::time::Duration;
 
 use little_raft_wal::{DamagedDirectory, Disk, RealDisk};
 
 use super::keeper::DAMAGED;
 use super::mark::{Mark, flush_names, now};
-use super::peers::patiently;
-use super::{Damage, HealError, Healing};
+
+use super::error::HealError;
+use super::{Damage, Healing};
 use crate::builtin::open_failed;
 
 /// The folder for a state that differs. It stays until another one takes its place.
@@ -43,7 +44,9 @@ impl Healing {
         let pause = self.pause(&mark)?;
         let id = mark.identity.replica;
         tracing::warn!(%id, "{damage}; this member asks its group for the data");
-        thread::sleep(pause);
+        if self.interrupt.wait(pause) {
+            return Err(HealError::Interrupted);
+        }
         match damage {
             Damage::State(_) => self.await_other_state(&mark, &old)?,
             Damage::Log(_) | Damage::Differs(_) => self.ask_for_renewal(&mark, &old)?,
@@ -115,16 +118,16 @@ impl Healing {
     /// Returns the pause before this repair: none before the first of a day, and with the usual limit 7 and 27 seconds before the others.
     fn pause(&self, mark: &Mark) -> Result<Duration, HealError> {
         let count = mark.repairs_of_day(now()).count() as u32;
-        if count >= self.repairs_per_day {
+        if count >= self.options.repairs_per_day {
             return Err(HealError::TooOften(count));
         }
-        let used = f64::from(count) / f64::from(self.repairs_per_day);
+        let used = f64::from(count) / f64::from(self.options.repairs_per_day);
         Ok(PAUSE_MAX.mul_f64(used * used))
     }
 
     fn await_other_state(&self, mark: &Mark, old: &DamagedDirectory) -> Result<(), HealError> {
         let text = format!("none answers that has applied entry {}", old.base.index);
-        patiently(mark, || match self.has_other_state(mark, old.base.index) {
+        self.patiently(mark, || match self.has_other_state(mark, old.base.index) {
             true => Ok(()),
             false => Err(HealError::NoState(text.clone())),
         })

@@ -25,6 +25,7 @@ mod pause;
 mod queue;
 mod raft_thread;
 mod read_snapshot;
+mod repair;
 mod scrub;
 mod skipping;
 pub(crate) mod staging;
@@ -43,7 +44,8 @@ use self::pause::Blocked;
 use self::queue::{Limits, Queue, Refused};
 use self::raft_thread::RaftThread;
 use self::scrub::Scrub;
-use self::stop::{End, panicked};
+use self::stop::End;
+pub(crate) use self::stop::panicked;
 use crate::clock;
 use crate::heal::keeper::MarkKeeper;
 use crate::shared_status::{ApplierProgress, SharedStatus};
@@ -107,6 +109,8 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     /// All threads but the raft thread, which waits for them at its end.
     workers: Mutex<Vec<JoinHandle<()>>>,
     end: End,
+    /// Whether corruption leads to a repair instead of a stop.
+    is_repairable: bool,
 }
 
 impl<M: RawStateMachine> Runtime<M> {
@@ -131,7 +135,7 @@ impl<M: RawStateMachine> Runtime<M> {
             notes,
             mark,
         } = keepers;
-        let mut scrub = mark.as_ref().map(|mark| Scrub {
+        let scrub = mark.as_ref().map(|mark| Scrub {
             healing: mark.healing.clone(),
             log: reader,
             snapshots: snapshots.clone(),
@@ -169,15 +173,14 @@ impl<M: RawStateMachine> Runtime<M> {
             callers: OnceLock::new(),
             workers: Mutex::default(),
             end: End::default(),
+            is_repairable: mark.is_some(),
         });
         runtime
             .status
             .set_repair(mark.as_ref().and_then(MarkKeeper::last_repair));
         let inbox = Inbox::new(runtime.clone());
         crate::transport::start(&mut cluster, inbox).map_err(StartError::Cluster)?;
-        if let Some(scrub) = &mut scrub {
-            scrub.healing.cluster = Some(cluster.clone());
-        }
+
         let raft_thread = RaftThread::new(runtime.clone(), engine, cluster.clone());
         let started = runtime
             .spawn("raft-log", move |it| workers::write_log(it, log, &cluster))
@@ -218,13 +221,15 @@ impl<M: RawStateMachine> Runtime<M> {
             _ => 0,
         };
         if let Err(refused) = self.inbox.offer(input, bytes) {
-            refuse(refused);
+            refuse(refused, &self.status);
         }
     }
 
-    /// Gives the request for a snapshot to the state machine's thread. If that has ended, dropping the answer says so.
+    /// Gives the request for a snapshot to the state machine's thread.
     pub(crate) fn take_snapshot(&self, answer: Answer<u64, ReadError>) {
-        let _ = self.apply.offer(ApplyWork::Snapshot(answer), 0);
+        if let Err(Refused::Closed(work)) = self.apply.offer(ApplyWork::Snapshot(answer), 0) {
+            self.discard([work]);
+        }
     }
 
     /// Reads applied entries from `first` on. The result is empty if there are none yet.
@@ -250,6 +255,7 @@ impl<M: RawStateMachine> Runtime<M> {
         export: impl FnOnce(&Applier<M>) -> Result<T, ReadError> + Send + 'static,
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
+        let answer = repair::Reply::new(answer, self.status.clone());
         let export = move |applier: &Applier<M>| answer.send(export(applier));
         // If the queue rejects the work, dropping it completes the request with an error.
         let _ = self.apply.offer(ApplyWork::Export(Box::new(export)), 0);
@@ -261,7 +267,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let (refused, error) = match self.apply.offer(ApplyWork::Read(task), 0) {
             Ok(()) => return,
             Err(Refused::Full(work, bound)) => (work, ReadError::Busy(bound)),
-            Err(Refused::Closed(work)) => (work, ReadError::Stopped),
+            Err(Refused::Closed(work)) => (work, repair::closed(&self.status)),
         };
         if let ApplyWork::Read(task) = refused {
             task.fail(error);
@@ -313,13 +319,19 @@ fn spawn<M: RawStateMachine>(raft_thread: RaftThread<M>) -> io::Result<()> {
 }
 
 /// Ends the wait for an input that was not taken in: it changed nothing.
-fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>) {
+fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>, status: &SharedStatus) {
     let (input, propose, read, members) = match refused {
         Refused::Full(input, bound) => (
             input,
             ProposeError::Busy(bound),
             ReadError::Busy(bound),
             MembersError::Busy,
+        ),
+        Refused::Closed(input) if status.is_repairing() => (
+            input,
+            ProposeError::Repairing,
+            ReadError::Repairing,
+            MembersError::Repairing,
         ),
         Refused::Closed(input) => (
             input,

@@ -130,7 +130,10 @@ impl<M: RawStateMachine> RaftThread<M> {
         self.runtime.refuse_inputs();
         let is_removed = reason == Some(StopReason::Removed);
         // Before the other threads end: one may still write a large snapshot.
-        self.engine.stop(is_removed).wake_all();
+        match self.runtime.status.is_repairing() {
+            true => self.engine.stop_for_repair().wake_all(),
+            false => self.engine.stop(is_removed).wake_all(),
+        }
         self.runtime.end_workers();
     }
 }

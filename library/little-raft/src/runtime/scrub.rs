@@ -29,7 +29,11 @@ pub(super) struct Scrub {
 impl Scrub {
     /// Makes a pass after each interval, and at once if a read has met damage. Damage stops the replica.
     pub(super) fn run<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), StopReason> {
-        while runtime.scrub.take(self.healing.scrub_interval).is_some() {
+        while runtime
+            .scrub
+            .take(self.healing.options.scrub_interval)
+            .is_some()
+        {
             if let Err(damage) = self.pass(runtime) {
                 return self.stop_once_spared(runtime, damage);
             }

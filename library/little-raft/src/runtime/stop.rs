@@ -45,8 +45,8 @@ impl Default for End {
 }
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Asks the replica to stop in order.
-    pub(crate) fn stop(&self) -> Pending<(), StopReason> {
+    /// Resolves once all threads are gone, and the storage and the state machine are dropped.
+    pub(crate) fn when_ended(&self) -> Pending<(), StopReason> {
         let (answer, pending) = Answer::new();
         let mut waiting = lock(&self.end.waiting);
         if let Some(waiting) = &mut *waiting {
@@ -54,9 +54,12 @@ impl<M: RawStateMachine> Runtime<M> {
         } else {
             drop(waiting);
             answer.send(self.how_it_ended());
-            return pending;
         }
-        drop(waiting);
+        pending
+    }
+
+    /// Begins an orderly stop.
+    pub(crate) fn stop(&self) {
         let election = self.status.get().timing.election;
         let stop_by = clock::monotonic() + election.min(TRANSFER_MAX).as_nanos() as u64;
         let before = self.end.stop_by.fetch_min(stop_by, Ordering::AcqRel);
@@ -65,7 +68,6 @@ impl<M: RawStateMachine> Runtime<M> {
             let input = Input::TransferLeadership(None);
             self.inbox.push(EngineInput::Raft(input));
         }
-        pending
     }
 
     /// Transfers leadership before a failure that leaves the algorithm working. Blocks until this replica leads no more, for
@@ -102,25 +104,31 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
-    fn how_it_ended(&self) -> Result<(), StopReason> {
+    pub(crate) fn how_it_ended(&self) -> Result<(), StopReason> {
         let failure = self.status.stop_reason().filter(StopReason::is_failure);
         failure.map_or(Ok(()), Err)
     }
 
     /// Begins the end, for this reason, and does not wait for it. The first reason counts.
     pub(super) fn fail(&self, reason: StopReason) {
-        let is_first = self.status.stopped(reason.clone());
+        let repair = self.repair_for(&reason);
+        let is_final = repair.is_none();
+        let is_first = self.status.stopped(reason.clone(), repair);
         self.inbox.close();
-        if is_first {
-            // The user's part may panic. The replica ends in order all the same.
-            let tell = || self.observer.tell(&Event::Stopped(reason));
-            drop(catch_unwind(AssertUnwindSafe(tell)));
+        if is_first && is_final {
+            self.report_stop(reason);
         }
+    }
+
+    pub(super) fn report_stop(&self, reason: StopReason) {
+        // The user's part may panic. The replica ends in order all the same.
+        let tell = || self.observer.tell(&Event::Stopped(reason));
+        drop(catch_unwind(AssertUnwindSafe(tell)));
     }
 
     pub(super) fn refuse_inputs(&self) {
         for input in self.inbox.drain() {
-            refuse(Refused::Closed(input));
+            refuse(Refused::Closed(input), &self.status);
         }
     }
 
@@ -138,7 +146,7 @@ impl<M: RawStateMachine> Runtime<M> {
             let _ = worker.join();
         }
         // Dropping the work that a failed applier left answers its users that the outcome is unknown.
-        drop(self.apply.drain());
+        self.discard(self.apply.drain());
     }
 
     /// Starts a thread for a part that not all replicas have.
@@ -178,7 +186,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The reason that a panic gives.
-pub(super) fn panicked(panic: &(dyn Any + Send)) -> StopReason {
+pub(crate) fn panicked(panic: &(dyn Any + Send)) -> StopReason {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     StopReason::Panic(text.unwrap_or("of no text").into())

@@ -172,12 +172,15 @@ pub(super) fn apply<M: RawStateMachine>(
         },
         Ok(Err(reason)) | Err(reason) => reason,
     };
-    if matches!(reason, StopReason::Diverged { .. }) {
+    if matches!(
+        reason,
+        StopReason::Diverged { .. } | StopReason::DamagedState(_)
+    ) {
         runtime.hand_over();
     }
     // The reason is set before the remaining waits end, because their owners may ask for it.
     runtime.fail(reason);
-    drop(works);
+    runtime.discard(works);
     Ok(())
 }
 

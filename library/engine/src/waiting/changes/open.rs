@@ -161,12 +161,12 @@ impl Open {
 
     /// Ends the change, because the replica stops. If it stops because it has `left` the group, a request to remove just this
     /// replica has succeeded.
-    pub fn stop(self, left: Option<&Raft>, ended: &mut EndedWaits) {
+    pub fn stop(self, left: Option<&Raft>, error: &MembersError, ended: &mut EndedWaits) {
         let is_asked = |us| self.request.changes == [Change::Remove(us)];
         let left = left.filter(|raft| is_asked(raft.config().id));
         let outcome = match (left, self.step, &self.stage) {
             (Some(raft), ..) => Ok(without_us(raft)),
-            (None, Step::Change, Stage::Waiting(_)) => Err(MembersError::Stopped),
+            (None, Step::Change, Stage::Waiting(_)) => Err(error.clone()),
             _ => Err(MembersError::Unknown),
         };
         self.end(outcome, ended);

@@ -148,6 +148,8 @@ fn when_its_replica_stops_a_change_was_not_made_or_nobody_knows() {
 
 fn stop(alone: &mut Alone) {
     let mut ended = EndedWaits::default();
-    alone.changes.stop(&alone.raft, false, &mut ended);
+    alone
+        .changes
+        .stop(&alone.raft, false, &MembersError::Stopped, &mut ended);
     ended.wake_all();
 }

@@ -3,39 +3,13 @@
 use std::io;
 use std::path::PathBuf;
 
-use little_raft_core::ReplicaId;
+use little_raft_engine::error::{StartError, StorageError};
 use thiserror::Error;
-
-use crate::error::StorageError;
 
 /// Why a member has not healed. No data was moved, unless the disk failed on the way.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum HealError {
-    /// The data directory was a mounted volume, and is none now.
-    #[error(
-        "{} was a mounted volume, and is none now; mount it and start again, or delete {} if the volume is gone for good",
-        dir.display(), mark.display()
-    )]
-    NotMounted {
-        /// The data directory.
-        dir: PathBuf,
-        /// The mark beside it.
-        mark: PathBuf,
-    },
-    /// The directory is empty, and belonged to a member of a group that doesn't answer.
-    #[error(
-        "the data directory is empty, but member {id} of cluster {cluster:016x} has lived here, and no other member answers; start \
-         again when one is up, or delete {} to begin a new, empty group", mark.display()
-    )]
-    FormerMember {
-        /// The former member.
-        id: ReplicaId,
-        /// Its cluster.
-        cluster: u64,
-        /// The mark that names it.
-        mark: PathBuf,
-    },
     /// No other member is known that could have the data.
     #[error("no other member is known that has the data")]
     Alone,
@@ -59,14 +33,12 @@ pub enum HealError {
     /// The data directory can't be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The member file exists but cannot be read.
-    #[error("cannot read the member file {}: {source}", path.display())]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The error of the operating system.
-        source: io::Error,
-    },
+    /// The member file cannot be used.
+    #[error(transparent)]
+    MemberFile(#[from] StartError),
+    /// The replica was asked to stop.
+    #[error("the repair was interrupted")]
+    Interrupted,
     /// A file can't be moved aside.
     #[error("{} can't be moved aside: {source}", path.display())]
     NotMoved {

@@ -1,0 +1,51 @@
+//! The kinds of corruption, which determine what a repair gives up.
+
+use std::fmt;
+
+use little_raft_engine::error::{StartError, StopReason, StorageError};
+
+/// Corruption that a member has found, with its description.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Damage {
+    /// The log is corrupt. A durable state machine keeps its state.
+    Log(String),
+    /// A snapshot or a durable state machine is corrupt. The member keeps its log and its vote.
+    State(String),
+    /// The state has diverged from the majority's. The old data is kept for diagnosis.
+    Differs(String),
+}
+
+impl Damage {
+    /// Returns the corruption that has ended a runtime. A panic does not count, because it would
+    /// recur after a repair.
+    pub(crate) fn of(reason: &StopReason) -> Option<Self> {
+        match reason {
+            StopReason::Damaged(text) => Some(Self::Log(text.to_string())),
+            StopReason::DamagedSnapshot(text) | StopReason::DamagedState(text) => {
+                Some(Self::State(text.to_string()))
+            }
+            StopReason::Diverged { index } => Some(Self::Differs(format!(
+                "at index {index} its state was not the same as that of a majority"
+            ))),
+            _ => None,
+        }
+    }
+
+    /// Returns the corrupt data that must be moved aside before a runtime can start. A missing
+    /// state is not included, because the start itself fetches it.
+    pub(crate) fn of_start(error: &StartError) -> Option<Self> {
+        match error {
+            StartError::Storage(StorageError::Damaged(text)) => Some(Self::Log(text.to_string())),
+            StartError::DamagedState(text) => Some(Self::State(text.clone())),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Log(text) | Self::State(text) | Self::Differs(text)) = self;
+        f.write_str(text)
+    }
+}

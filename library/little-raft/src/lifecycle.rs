@@ -1,0 +1,82 @@
+//! The state that a replica's handles share with its supervisor (`builder/supervisor.rs`).
+
+use std::borrow::Cow;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use little_raft_engine::error::StopReason;
+use little_raft_engine::pending::{Answer, Pending};
+use little_raft_engine::raw::RawStateMachine;
+
+use crate::heal::Interrupt;
+use crate::runtime::Runtime;
+
+/// A replica's current runtime, which a repair replaces, and its final stop.
+pub(crate) struct Lifecycle<M: RawStateMachine> {
+    /// Most replicas are never repaired, and reach their runtime without a lock.
+    first: Arc<Runtime<M>>,
+    latest: OnceLock<Mutex<Arc<Runtime<M>>>>,
+    /// Set once the replica is asked to stop.
+    interrupt: Interrupt,
+    /// The callers of `stop`, or `None` once everything is released.
+    waiters: Mutex<Option<Vec<Answer<(), StopReason>>>>,
+}
+
+impl<M: RawStateMachine> Lifecycle<M> {
+    pub(crate) fn new(first: Arc<Runtime<M>>, interrupt: Interrupt) -> Self {
+        Self {
+            first,
+            latest: OnceLock::new(),
+            interrupt,
+            waiters: Mutex::new(Some(Vec::new())),
+        }
+    }
+
+    /// Returns the current runtime. During a repair, that is the one that has ended.
+    pub(crate) fn runtime(&self) -> Cow<'_, Arc<Runtime<M>>> {
+        match self.latest.get() {
+            None => Cow::Borrowed(&self.first),
+            Some(latest) => Cow::Owned(lock(latest).clone()),
+        }
+    }
+
+    /// Continues with a new runtime after a repair.
+    pub(crate) fn replace(&self, next: &Arc<Runtime<M>>) {
+        let previous = self.runtime().into_owned();
+        next.status.continue_revisions(&previous.status);
+        *lock(self.latest.get_or_init(|| Mutex::new(next.clone()))) = next.clone();
+        previous.status.forward_to(&next.status);
+        // Otherwise the first status would keep all later ones alive.
+        self.first.status.forward_to(&next.status);
+        // A concurrent `stop` may have reached only the previous runtime.
+        if self.interrupt.is_set() {
+            next.stop();
+        }
+    }
+
+    /// Stops the runtime or interrupts the repair, and resolves after [`Self::finish`].
+    pub(crate) fn stop(&self) -> Pending<(), StopReason> {
+        self.interrupt.set();
+        self.runtime().stop();
+        let (answer, pending) = Answer::new();
+        let mut waiters = lock(&self.waiters);
+        if let Some(waiters) = &mut *waiters {
+            waiters.push(answer);
+        } else {
+            drop(waiters);
+            answer.send(self.runtime().how_it_ended());
+        }
+        pending
+    }
+
+    /// Reports that the replica has stopped for good, and has released all its resources.
+    pub(crate) fn finish(&self) {
+        let waiters = lock(&self.waiters).take();
+        for answer in waiters.into_iter().flatten() {
+            answer.send(self.runtime().how_it_ended());
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,97 @@
+//! The end of a runtime that a repair replaces. See `builder/supervisor.rs`.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use little_raft_engine::ApplyWork;
+use little_raft_engine::error::{ReadError, StopReason};
+use little_raft_engine::event::Repair;
+use little_raft_engine::pending::Answer;
+use little_raft_engine::raw::RawStateMachine;
+
+use super::Runtime;
+use crate::heal::Damage;
+use crate::shared_status::SharedStatus;
+
+impl<M: RawStateMachine> Runtime<M> {
+    /// Returns the repair that follows if the runtime ends for this reason.
+    pub(super) fn repair_for(&self, reason: &StopReason) -> Option<Repair> {
+        let damage = Damage::of(reason).filter(|_| self.is_repairable)?;
+        Some(Repair {
+            cause: damage.to_string(),
+            began: SystemTime::now(),
+            ended: None,
+            old_data: None,
+        })
+    }
+
+    /// Stops the replica for good, because its repair has failed or was interrupted.
+    pub(crate) fn abandon_repair(&self, reason: StopReason) {
+        self.status.abandon_repair(reason.clone());
+        self.report_stop(reason);
+    }
+
+    /// Ends the runtime if `find` describes corruption of the current state machine.
+    #[cfg(feature = "internals")]
+    pub(crate) fn report_damage(
+        self: &Arc<Self>,
+        find: impl FnOnce(&M) -> Option<String> + Send + 'static,
+    ) {
+        let runtime = self.clone();
+        let check = move |applier: &little_raft_engine::Applier<M>| {
+            if let Some(text) = find(applier.machine()) {
+                runtime.hand_over();
+                runtime.fail(StopReason::DamagedState(text.into()));
+                runtime.apply.close();
+            }
+        };
+        self.apply.push(ApplyWork::Export(Box::new(check)));
+    }
+
+    /// Rejects the reads among work that the apply thread will not do. Dropping the other work
+    /// reports an unknown outcome.
+    pub(super) fn discard(&self, works: impl IntoIterator<Item = ApplyWork<M>>) {
+        for work in works {
+            match work {
+                ApplyWork::Read(task) => task.fail(closed(&self.status)),
+                ApplyWork::Snapshot(answer) => answer.send(Err(closed(&self.status))),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Returns the error for a read that an ended runtime cannot serve.
+pub(super) fn closed(status: &SharedStatus) -> ReadError {
+    match status.is_repairing() {
+        true => ReadError::Repairing,
+        false => ReadError::Stopped,
+    }
+}
+
+/// An answer that reports why the runtime has ended if it is dropped unsent.
+pub(super) struct Reply<T> {
+    answer: Option<Answer<T, ReadError>>,
+    status: Arc<SharedStatus>,
+}
+
+impl<T> Reply<T> {
+    pub(super) fn new(answer: Answer<T, ReadError>, status: Arc<SharedStatus>) -> Self {
+        let answer = Some(answer);
+        Self { answer, status }
+    }
+
+    pub(super) fn send(mut self, outcome: Result<T, ReadError>) {
+        if let Some(answer) = self.answer.take() {
+            answer.send(outcome);
+        }
+    }
+}
+
+impl<T> Drop for Reply<T> {
+    fn drop(&mut self) {
+        if let Some(answer) = self.answer.take() {
+            answer.send(Err(closed(&self.status)));
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Keeps a replica's status continuous while a repair replaces its runtime.
+//!
+//! Each runtime has its own [`SharedStatus`]. When one ends because of corruption, its status shows
+//! the repair instead of the stop reason, and its waiters move to the status of the next runtime.
+
+use std::sync::Arc;
+
+use little_raft_engine::error::StopReason;
+
+use super::SharedStatus;
+
+impl SharedStatus {
+    /// Whether the runtime has ended, and the replica is expected to continue with another one.
+    pub(crate) fn is_repairing(&self) -> bool {
+        self.lock().repairing.is_some()
+    }
+
+    /// Makes the stop final, because the repair has failed or was interrupted.
+    pub(crate) fn abandon_repair(&self, reason: StopReason) {
+        let mut inner = self.lock();
+        inner.repairing = None;
+        inner.status.stopped = Some(reason);
+        inner.status.revision += 1;
+        drop(inner);
+        self.look_at_conditions();
+    }
+
+    /// Raises the revision above all that `previous` has shown.
+    pub(crate) fn continue_revisions(&self, previous: &Self) {
+        let revision = previous.lock().status.revision;
+        self.lock().status.revision += revision;
+    }
+
+    /// Moves all current and future waiters to `next`.
+    pub(crate) fn forward_to(&self, next: &Arc<Self>) {
+        self.lock().successor = Some(next.clone());
+        self.look_at_conditions();
+    }
+}

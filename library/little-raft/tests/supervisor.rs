@@ -1,0 +1,518 @@
+//! The supervisor repairs a running replica, and its handle stays valid.
+#![allow(missing_docs)]
+
+mod common;
+
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fs, mem};
+
+use little_raft::cluster::{Inbox, Member, MemberChange, MemoryCluster, Message, ReplicaId, Role};
+use little_raft::config::Timing;
+use little_raft::error::{
+    MembersError, ProposeError, ReadError, StartError, StopReason, StorageError,
+};
+use little_raft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
+};
+use little_raft::status::State;
+use little_raft::storage::MemoryStorage;
+use little_raft::{Builder, Cluster, Context, Replica};
+
+use common::{Bound, Dir, members, outcome, stop, timing, until};
+
+const FIRST: &str = "the first command";
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Fault {
+    #[default]
+    None,
+    CorruptApply,
+    CorruptCommit,
+    Panic,
+    Diverge,
+}
+
+/// Controls and observes the state machines of one replica.
+#[derive(Default)]
+struct Probe {
+    /// Affects the next command only.
+    fault: Mutex<Fault>,
+    /// Returned by the next call of the factory.
+    open_error: Mutex<Option<StorageError>>,
+    opened: AtomicU64,
+    dropped: AtomicU64,
+}
+
+/// Counts commands in a file.
+struct Tally {
+    count: u64,
+    committed: (Position, LibraryState),
+    fault: Fault,
+    file: PathBuf,
+    probe: Arc<Probe>,
+}
+
+impl Tally {
+    fn open(dir: &Path, probe: &Arc<Probe>) -> Result<Self, StorageError> {
+        if let Some(error) = probe.open_error.lock().expect("no panic").take() {
+            return Err(error);
+        }
+        let opened = probe.opened.fetch_add(1, Ordering::SeqCst);
+        assert_eq!(
+            opened,
+            probe.dropped.load(Ordering::SeqCst),
+            "one is still open"
+        );
+        assert!(dir.is_dir());
+        let file = dir.join("tally");
+        let bytes = match file.exists() {
+            true => fs::read(&file)?,
+            false => vec![0; 24],
+        };
+        let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
+        let position = Position {
+            term: number(8),
+            index: number(16),
+        };
+        Ok(Self {
+            count: number(0),
+            committed: (position, LibraryState(bytes[24..].to_vec().into())),
+            fault: Fault::None,
+            file,
+            probe: probe.clone(),
+        })
+    }
+}
+
+impl Drop for Tally {
+    fn drop(&mut self) {
+        self.probe.dropped.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+fn corrupt() -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, "bad checksum; page 7")
+}
+
+impl RawStateMachine for Tally {
+    type Kind = Durable;
+    type Command = Bytes;
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
+        let fault = mem::take(&mut *self.probe.fault.lock().expect("no panic"));
+        match fault {
+            Fault::None => {}
+            Fault::CorruptApply => return Err(corrupt()),
+            Fault::CorruptCommit => self.fault = fault,
+            Fault::Panic => panic!("injected"),
+            Fault::Diverge => self.count += 1000,
+        }
+        self.count += 1;
+        Ok(self.count)
+    }
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(self.count.to_le_bytes().to_vec())
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        snapshot.read_exact(&mut bytes)?;
+        self.count = u64::from_le_bytes(bytes);
+        Ok(())
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.count)
+    }
+}
+
+impl DurableStateMachine for Tally {
+    fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()> {
+        if self.fault == Fault::CorruptCommit {
+            return Err(corrupt());
+        }
+        let numbers = [self.count, position.term, position.index].map(u64::to_le_bytes);
+        fs::write(&self.file, [numbers.as_flattened(), &library.0].concat())?;
+        self.committed = (position, library.clone());
+        Ok(())
+    }
+
+    fn durable(&self) -> (Position, LibraryState) {
+        self.committed.clone()
+    }
+}
+
+type Adjust = Box<dyn Fn(u64, Builder<Tally>) -> Builder<Tally>>;
+
+/// Three replicas. The tests inject faults into the third, and `probe` belongs to it.
+struct Three {
+    replicas: Vec<Replica<Tally>>,
+    probe: Arc<Probe>,
+    members: Vec<(u64, String)>,
+    adjust: Adjust,
+    dir: Dir,
+    _bound: Bound,
+}
+
+impl Three {
+    fn new(name: &str) -> Self {
+        Self::with(name, |_, builder| builder)
+    }
+
+    fn with(name: &str, adjust: impl Fn(u64, Builder<Tally>) -> Builder<Tally> + 'static) -> Self {
+        let mut three = Self {
+            replicas: Vec::new(),
+            probe: Arc::default(),
+            members: members(3),
+            adjust: Box::new(adjust),
+            dir: Dir::new(name),
+            _bound: Bound::new(),
+        };
+        three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
+        three.propose(FIRST);
+        three.await_intact();
+        three
+    }
+
+    fn start(&self, id: u64) -> Result<Replica<Tally>, StartError> {
+        let probe = if id == 3 {
+            self.probe.clone()
+        } else {
+            Arc::default()
+        };
+        let builder = Replica::builder(id)
+            .members(self.members.clone())
+            .data_dir(self.dir.0.join(id.to_string()))
+            .timing(timing());
+        (self.adjust)(id, builder).start_durable(move |dir| Tally::open(dir, &probe))
+    }
+
+    fn third(&self) -> &Replica<Tally> {
+        &self.replicas[2]
+    }
+
+    fn propose(&self, command: &'static str) {
+        until("a commit", || {
+            outcome(self.replicas[0].propose(command.into())).ok()
+        });
+    }
+
+    fn inject(&self, fault: Fault) {
+        *self.probe.fault.lock().expect("no panic") = fault;
+        self.propose("trigger");
+    }
+
+    /// Waits until the third replica votes, has its member file, and has the state of the first.
+    fn await_intact(&self) {
+        let count = |replica: &Replica<Tally>| outcome(replica.read(|it| it.count)).ok();
+        until("an intact replica", || {
+            let status = self.third().status();
+            assert_eq!(status.stopped, None);
+            let mut members = status.members.iter();
+            let is_intact = members
+                .all(|it| it.role == Some(Role::Voter) && it.directory_id.is_some())
+                && status.repair.is_none_or(|it| it.ended.is_some())
+                && self.dir.0.join("3.member").exists();
+            (is_intact && count(self.third())? == count(&self.replicas[0])?).then_some(())
+        });
+    }
+
+    /// Waits for the end of a repair, and returns its cause.
+    fn await_repair(&self) -> String {
+        let ended = self
+            .third()
+            .status_when(|it| it.repair.as_ref().is_some_and(|it| it.ended.is_some()));
+        let repair = outcome(ended).expect("does not stop").repair;
+        self.await_intact();
+        repair.expect("is set").cause
+    }
+
+    /// Starts a repair that waits for the other replicas, which are stopped, for longer than any
+    /// test may take.
+    fn begin_blocked_repair(&self) {
+        let slow = Timing {
+            election: Duration::from_secs(10),
+            ..timing()
+        };
+        let member_file = || fs::read(self.dir.0.join("3.member")).expect("reads");
+        let before = member_file();
+        until("new timing", || outcome(self.third().set_timing(slow)).ok());
+        until("the timing to be stored", || {
+            (member_file() != before).then_some(())
+        });
+        stop(self.replicas[..2].to_vec());
+        self.third().report_damage(|_| Some("bad page".into()));
+        outcome(self.third().status_when(|it| it.repair.is_some())).expect("does not stop");
+    }
+
+    fn corrupt_log(&self) {
+        let path = self.dir.0.join("3/0000000000000001.log");
+        let bytes = fs::read(&path).expect("reads");
+        let at = bytes
+            .windows(FIRST.len())
+            .position(|it| it == FIRST.as_bytes());
+        let file = fs::File::options().write(true).open(path).expect("opens");
+        file.write_all_at(b"X", at.expect("has the command") as u64)
+            .expect("writes");
+    }
+}
+
+impl Drop for Three {
+    fn drop(&mut self) {
+        stop(self.replicas.drain(..));
+    }
+}
+
+fn scrub_often(builder: Builder<Tally>) -> Builder<Tally> {
+    builder.healing(|it| it.scrub_interval = Duration::from_millis(50))
+}
+
+#[test]
+fn corrupt_state_is_repaired_behind_the_same_handle() {
+    for fault in [Fault::CorruptApply, Fault::CorruptCommit] {
+        let three = Three::new("supervisor-state");
+        let stale_file = three.dir.0.join("3/state/stale");
+        fs::write(&stale_file, "").expect("writes");
+        three.inject(fault);
+        assert_eq!(three.await_repair(), "bad checksum; page 7");
+        assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);
+        assert!(!stale_file.exists(), "the whole directory is moved aside");
+        until("a commit", || {
+            outcome(three.third().propose("more".into())).ok()
+        });
+    }
+}
+
+#[test]
+fn corrupt_log_is_repaired_behind_the_same_handle() {
+    let three = Three::with("supervisor-log", |_, builder| scrub_often(builder));
+    three.corrupt_log();
+    let cause = three.await_repair();
+    assert!(
+        cause.contains("is damaged at byte") && !cause.contains("backup"),
+        "{cause}"
+    );
+}
+
+/// Counts the starts and drops of a custom transport.
+struct Counted<C> {
+    cluster: C,
+    probe: Arc<Probe>,
+}
+
+impl<C: Cluster> Cluster for Counted<C> {
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        self.probe.opened.fetch_add(1, Ordering::SeqCst);
+        self.cluster.start(inbox)
+    }
+
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
+        self.cluster.send(to, message);
+    }
+
+    fn members_changed(&self, members: &[Member]) {
+        self.cluster.members_changed(members);
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        self.cluster.max_message_bytes()
+    }
+
+    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
+        self.cluster.request(address, request, timeout)
+    }
+}
+
+impl<C> Drop for Counted<C> {
+    fn drop(&mut self) {
+        self.probe.dropped.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+#[test]
+fn corrupt_log_is_repaired_over_a_custom_cluster_that_starts_once() {
+    let (hub, transports) = (MemoryCluster::new(), Arc::<Probe>::default());
+    let probe = transports.clone();
+    let three = Three::with("supervisor-custom", move |id, builder| {
+        let (cluster, probe) = (hub.link(id), probe.clone());
+        scrub_often(builder).cluster(Counted { cluster, probe })
+    });
+    three.corrupt_log();
+    assert!(three.await_repair().contains("is damaged at byte"));
+    let counts = || [&transports.opened, &transports.dropped].map(|it| it.load(Ordering::SeqCst));
+    assert_eq!(counts(), [3, 0]);
+
+    // Its vote counts again.
+    stop([three.replicas[0].clone()]);
+    until("a commit", || {
+        outcome(three.third().propose("more".into())).ok()
+    });
+    assert_eq!(outcome(three.third().stop()), Ok(()));
+    assert_eq!(counts(), [3, 2]);
+}
+
+#[test]
+fn diverged_state_is_replaced_and_kept() {
+    let three = Three::with("supervisor-diverged", |_, builder| {
+        builder.options(|it| it.digest_interval = Duration::from_millis(20))
+    });
+    three.inject(Fault::Diverge);
+    assert!(
+        three
+            .await_repair()
+            .contains("not the same as that of a majority")
+    );
+    assert!(three.dir.0.join("3/differing/state/tally").exists());
+}
+
+#[test]
+fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
+    let three = Three::new("supervisor-status");
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let record = seen.clone();
+    let stopped = three.third().status_when(move |status| {
+        record.lock().expect("no panic").push(status.revision);
+        status.stopped.is_some()
+    });
+    three.inject(Fault::CorruptApply);
+    three.await_repair();
+    assert!(!stopped.is_ready());
+    assert_eq!(outcome(three.third().stop()), Ok(()));
+    let last = outcome(stopped).expect("is satisfied");
+    assert_eq!(last.stopped, Some(StopReason::Requested));
+    assert!(seen.lock().expect("no panic").is_sorted());
+}
+
+#[test]
+fn requests_are_rejected_during_a_repair() {
+    let three = Three::new("supervisor-rejects");
+    three.begin_blocked_repair();
+    let replica = three.third();
+    let status = replica.status();
+    assert_eq!(
+        (status.stopped, status.leader, status.state),
+        (None, None, State::Follower)
+    );
+    assert_eq!(
+        status.repair.map(|it| (it.cause, it.ended)),
+        Some(("bad page".into(), None))
+    );
+    assert_eq!(
+        outcome(replica.propose("x".into())),
+        Err(ProposeError::Repairing)
+    );
+    assert_eq!(outcome(replica.read(|_| ())), Err(ReadError::Repairing));
+    assert_eq!(
+        outcome(replica.read_stale(|_| ())).err(),
+        Some(ReadError::Repairing)
+    );
+    assert_eq!(
+        outcome(replica.export_entries(1, 1)),
+        Err(ReadError::Repairing)
+    );
+    let change = replica.change_members(MemberChange::new().remove(1));
+    assert_eq!(outcome(change), Err(MembersError::Repairing));
+}
+
+#[test]
+fn stop_interrupts_a_repair_and_releases_the_directory() {
+    let three = Three::new("supervisor-stop");
+    three.begin_blocked_repair();
+    let reason = StopReason::DamagedState("bad page".into());
+    assert_eq!(outcome(three.third().stop()), Err(reason.clone()));
+    assert_eq!(three.third().status().stopped, Some(reason));
+    assert_eq!(
+        outcome(three.third().propose("x".into())),
+        Err(ProposeError::Stopped)
+    );
+    assert!(three.dir.0.join("3/state/tally").exists());
+    stop([three.start(3).expect("starts again")]);
+}
+
+#[test]
+fn dropping_the_last_handle_interrupts_a_repair() {
+    let mut three = Three::new("supervisor-drop");
+    three.begin_blocked_repair();
+    let stopped = three.third().status_when(|it| it.stopped.is_some());
+    three.replicas.pop();
+    assert!(outcome(stopped).is_ok());
+}
+
+#[test]
+fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
+    let mut three = Three::new("supervisor-open");
+    stop(three.replicas.pop());
+    let fail_open = |error| *three.probe.open_error.lock().expect("no panic") = Some(error);
+    fail_open(StorageError::fatal("permission denied"));
+    let started = three.start(3).map(drop);
+    assert!(matches!(
+        started,
+        Err(StartError::Storage(StorageError::Fatal(_)))
+    ));
+    assert!(three.dir.0.join("3/state/tally").exists());
+
+    fail_open(StorageError::Damaged("bad header".into()));
+    three.replicas.push(three.start(3).expect("is repaired"));
+    assert_eq!(three.await_repair(), "bad header");
+}
+
+#[test]
+fn failed_restart_stops_the_replica() {
+    let three = Three::new("supervisor-restart");
+    *three.probe.open_error.lock().expect("no panic") = Some(StorageError::fatal("no disk"));
+    three.inject(Fault::CorruptApply);
+    let reason = until("the stop", || three.third().status().stopped);
+    let expected = StopReason::RestartFailed {
+        error: "no disk".into(),
+        is_corrupt: false,
+    };
+    assert_eq!(reason, expected);
+    assert_eq!(outcome(three.third().stop()), Err(expected));
+}
+
+#[test]
+fn panic_is_not_repaired() {
+    let three = Three::new("supervisor-panic");
+    three.inject(Fault::Panic);
+    let reason = until("the stop", || three.third().status().stopped);
+    assert!(matches!(reason, StopReason::Command { .. }), "{reason}");
+    assert_eq!(three.third().status().repair, None);
+}
+
+#[test]
+fn corruption_stops_a_replica_that_may_not_be_repaired() {
+    let mut three = Three::with("supervisor-limit", |_, builder| {
+        builder.healing(|it| it.repairs_per_day = 0)
+    });
+    let assert_stops = |three: &Three| {
+        three.third().report_damage(|_| Some("bad page".into()));
+        let reason = until("the stop", || three.third().status().stopped);
+        assert_eq!(reason, StopReason::DamagedState("bad page".into()));
+        assert!(three.dir.0.join("3/state/tally").exists());
+    };
+    assert_stops(&three);
+    stop(three.replicas.pop());
+    three.adjust = Box::new(|_, builder| builder.healing(|it| it.enabled = false));
+    three.replicas.push(three.start(3).expect("starts"));
+    assert_stops(&three);
+}
+
+#[test]
+fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
+    let builder = Replica::builder(77).members(members(1).into_iter().map(|(_, at)| (77, at)));
+    let started = builder
+        .storage(MemoryStorage::new())
+        .start_durable(|dir| Tally::open(dir, &Arc::default()));
+    assert!(matches!(started, Err(StartError::NoDataDir)), "{started:?}");
+    assert!(!Path::new("little-raft-77").exists());
+}
