@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use little_raft::cluster::ReplicaId;
+use little_raft::config::HealingOptions;
 use little_raft::config::{Timing, Tls};
-use little_raft::heal::Healing;
 use little_raft::internals::Partition;
 use little_raft::storage::Identity;
 use little_raft_archive::args::WriteArgs;
@@ -253,8 +253,8 @@ pub struct Config {
     pub initial_members: Vec<InitialMember>,
     /// The data directory.
     pub data_dir: PathBuf,
-    /// How this member heals, unless that is off.
-    pub healing: Option<Healing>,
+    /// How this member repairs itself.
+    pub healing: HealingOptions,
     /// The time between two passes over the store, if there are any.
     pub scrub_interval: Option<Duration>,
     /// The archive and how it is written, if there is one. A witness has none.
@@ -318,8 +318,7 @@ impl Config {
         check_timing(args)?;
         let data_dir = args.data_dir.clone();
         let data_dir = data_dir.unwrap_or_else(|| args.member.default_data_dir());
-        let healing = args.healing.healing(&data_dir);
-        let former = healing.as_ref().map_or(Ok(None), Healing::former_member);
+        let former = args.healing.former_member(&data_dir);
         let former = former.map_err(|error| ConfigError::NoVolume(error.to_string()))?;
         let former_id = former.as_ref().map(|it| it.replica);
         let recorded = recorded(&data_dir).or(former.filter(|it| !args.is_first_start_of(it)));
@@ -371,10 +370,7 @@ impl Config {
             is_witness: args.witness,
             initial_members,
             data_dir,
-            healing: match peer_tls.clone() {
-                Some(tls) => healing.map(|healing| healing.tls(tls)),
-                None => healing,
-            },
+            healing: args.healing.options(),
             scrub_interval: args.healing.scrub_interval(),
             archive: match args.witness {
                 true => None,

@@ -5,7 +5,7 @@ mod archive;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use little_raft::cluster::{ReplicaId, Role};
 use little_raft::internals::Campaign;
@@ -49,9 +49,16 @@ pub struct Metrics {
 
 /// The metrics of the store's file.
 struct StoreMetrics {
-    reader: Reader,
+    /// It is absent during a repair.
+    reader: Mutex<Option<Reader>>,
     size: IntGauge,
     size_in_use: IntGauge,
+}
+
+impl StoreMetrics {
+    fn reader(&self) -> MutexGuard<'_, Option<Reader>> {
+        self.reader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The metrics of calls, in the words of etcd's gRPC library.
@@ -238,15 +245,26 @@ impl Metrics {
     pub fn add_store(&self, reader: Reader, quota_bytes: u64) {
         let to = Registrar(self.registry.clone());
         to.add(Ok(reader.commit_seconds()));
-        let quota = to.gauge("etcd_server_quota_backend_bytes", "Most bytes in use.");
-        quota.set(signed(quota_bytes));
-        let size = to.gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes of the file.");
-        let size_in_use = to.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use.");
-        self.store.get_or_init(|| StoreMetrics {
-            reader,
-            size,
-            size_in_use,
+        let store = self.store.get_or_init(|| {
+            let quota = to.gauge("etcd_server_quota_backend_bytes", "Most bytes in use.");
+            quota.set(signed(quota_bytes));
+            let size = to.gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes of the file.");
+            let size_in_use = to.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use.");
+            StoreMetrics {
+                reader: Mutex::default(),
+                size,
+                size_in_use,
+            }
         });
+        *store.reader() = Some(reader);
+    }
+
+    /// Releases the store, so that it can be opened and added again.
+    pub fn remove_store(&self) {
+        if let Some(reader) = self.store.get().and_then(|store| store.reader().take()) {
+            let removed = self.registry.unregister(Box::new(reader.commit_seconds()));
+            removed.expect("it was registered with the store");
+        }
     }
 
     /// Adds metrics that are read when somebody asks for the page.
@@ -315,9 +333,11 @@ impl Metrics {
         self.is_learner.set(is_learner(status).into());
         self.committed.set(signed(status.committed));
         self.applied.set(signed(status.applied));
-        if let Some(store) = self.store.get() {
-            store.size.set(signed(store.reader.file_bytes()));
-            store.size_in_use.set(signed(store.reader.used_bytes()));
+        if let Some(store) = self.store.get()
+            && let Some(reader) = &*store.reader()
+        {
+            store.size.set(signed(reader.file_bytes()));
+            store.size_in_use.set(signed(reader.used_bytes()));
         }
         for member in status.members.iter().filter(|it| it.id != status.id) {
             // From now on it is on the page, even if nothing happens.

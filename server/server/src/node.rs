@@ -14,6 +14,7 @@ use little_raft::raw::RawStateMachine;
 use little_raft::request::ProposeOptions;
 use little_raft::status::{State, Status as ReplicaStatus};
 use prost::Message;
+use tokio::sync::watch;
 use tonic::Status;
 
 use crate::command::command::Kind;
@@ -280,15 +281,39 @@ impl Node {
 
     /// Waits until the replica has stopped, and returns the reason.
     pub async fn ended(&self) -> StopReason {
-        ended(&self.replica).await
+        let never = self.replica.status_when(|_| false).await;
+        never.expect_err("only the end of the replica completes this wait")
     }
 
-    /// Stops the replica in order, and returns once everything is flushed.
-    ///
-    /// # Errors
-    /// The reason, if the replica has failed.
-    pub async fn stop(&self) -> Result<(), StopReason> {
-        self.replica.stop().await
+    /// Returns a flag that is set once `stopping` is, or once a repair invalidates the store.
+    pub fn closing(&self, mut stopping: watch::Receiver<bool>) -> watch::Receiver<bool> {
+        let (closing, receiver) = watch::channel(false);
+        let replica = self.replica.clone();
+        tokio::spawn(async move {
+            let repairing = async {
+                until(&replica, |it| {
+                    it.stopped.is_some() || replica.is_repairing()
+                })
+                .await;
+                replica.is_repairing()
+            };
+            tokio::select! {
+                _ = stopping.wait_for(|stop| *stop) => {}
+                true = repairing => {}
+            }
+            closing.send_replace(true);
+        });
+        receiver
+    }
+
+    /// Returns whether the replica has dropped the store for a repair.
+    pub fn is_repairing(&self) -> bool {
+        self.replica.is_repairing()
+    }
+
+    /// Begins an orderly stop of the replica, without waiting for it.
+    pub fn begin_stop(&self) {
+        drop(self.replica.stop());
     }
 }
 
@@ -302,16 +327,30 @@ fn is_vital(command: &Kind) -> bool {
     }
 }
 
-/// Waits until the replica of this new watch has stopped, and returns the reason.
-pub async fn ended<M: RawStateMachine>(replica: &Replica<M>) -> StopReason {
-    let never = replica.status_when(|_| false).await;
-    never.expect_err("only the end of the replica completes this wait")
+/// Waits for a status that satisfies `condition`, which may also depend on
+/// [`Replica::is_repairing`]. It must hold for a replica that has stopped.
+pub async fn until<M: RawStateMachine>(
+    replica: &Replica<M>,
+    condition: impl Fn(&ReplicaStatus) -> bool,
+) -> ReplicaStatus {
+    loop {
+        let status = replica.status();
+        if condition(&status) {
+            return status;
+        }
+        // A stop is a change, too, and the next iteration sees it.
+        drop(
+            replica
+                .status_when(move |it| it.revision > status.revision)
+                .await,
+        );
+    }
 }
 
 fn not_read(error: ReadError) -> Status {
     match error {
         ReadError::Busy(_) => too_many_requests(),
-        ReadError::Stopped => stopped(),
+        ReadError::Stopped | ReadError::Repairing => stopped(),
         ReadError::MachineBusy => timed_out(),
         // A read can always be repeated, so it needs no error for an unknown outcome.
         _ => no_leader(),
@@ -326,7 +365,7 @@ pub fn not_proposed(error: ProposeError) -> Status {
         ProposeError::Busy(_) => too_many_requests(),
         ProposeError::DiskFull => log_full(),
         ProposeError::TooLarge { .. } => refused(Refusal::TooLarge),
-        ProposeError::Stopped => stopped(),
+        ProposeError::Stopped | ProposeError::Repairing => stopped(),
         _ => timed_out(),
     }
 }

@@ -7,6 +7,7 @@ mod early;
 mod error;
 mod expected;
 mod expiry;
+mod full;
 pub mod lessor;
 mod page;
 mod parent;
@@ -33,21 +34,22 @@ use crate::command::MemberAttributes;
 use crate::config::{self, Address, AuthToken, Config, Content, ServeArgs, environment};
 use crate::data_dir::{self, log_dir, store_file};
 use crate::metrics::Metrics;
-use crate::node::{self, Node};
+use crate::node::{Node, until};
 use crate::port::connections::{self, Clients};
 use crate::port::http;
 use crate::port::listener::{Listener, listen};
 use crate::port::tls::Handshakes;
-use crate::store::Store;
+use crate::store::{Reader, Store};
 use crate::traces::Traces;
 use crate::views::Views;
 use crate::watch::Hub;
 use announce::announce;
-use early::Early;
+
 pub use error::ServeError;
 use little_raft::config::Timing;
 use little_raft::error::StopReason;
 use little_raft::raw::RawStateMachine;
+use little_raft::status::Status;
 use little_raft::{Builder, Replica};
 
 /// Time that requests under way get to finish when the server stops.
@@ -60,6 +62,21 @@ const RETAINED_BYTES: u64 = 64 << 20;
 
 /// The clients of a port, and what they find there.
 type Port = (Clients, Content);
+
+/// The consumers of the replica's events. They outlive a repair, like the replica.
+struct Monitoring {
+    metrics: Arc<Metrics>,
+    views: Arc<Views>,
+}
+
+impl Monitoring {
+    fn new(config: &Config) -> Self {
+        Self {
+            metrics: Metrics::new(config.id, config.has_extensive_metrics),
+            views: Views::new(config.id),
+        }
+    }
+}
 
 /// Serves until a signal asks to stop, or the replica can't continue.
 ///
@@ -87,7 +104,7 @@ fn serve_with(args: &ServeArgs) -> Result<(), ServeError> {
     for warning in unused.into_iter().chain(environment::warnings(variables())) {
         tracing::warn!("{warning}");
     }
-    process::serve_and_heal(args)
+    process::serve(args)
 }
 
 /// Returns the names of all environment variables. A name that isn't text is no setting.
@@ -106,7 +123,7 @@ fn start_logging(args: &ServeArgs) {
     drop(subscriber.try_init());
 }
 
-async fn run(config: Config, stopping: watch::Receiver<bool>) -> Result<(), ServeError> {
+fn log_settings(config: &Config) {
     if config.has_begun {
         let (id, dir) = (config.id, config.data_dir.display());
         tracing::info!(
@@ -124,8 +141,12 @@ async fn run(config: Config, stopping: watch::Receiver<bool>) -> Result<(), Serv
              certificates (--peer-cert-file)"
         );
     }
+}
+
+/// Opens the client ports. This comes first, because a port in use is the most common mistake and
+/// should leave no directory behind.
+async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
     let places = connections::places(config.message_bytes_max());
-    // The ports are opened first: a port in use is the most common mistake, and should leave no directory behind.
     let mut ports = Vec::new();
     for port in &config.client_ports {
         let listener = Listener::new(&port.address).await;
@@ -140,7 +161,11 @@ async fn run(config: Config, stopping: watch::Receiver<bool>) -> Result<(), Serv
         let clients = connections::accept(listener, handshakes.transpose()?, places.clone());
         ports.push((clients, port.content));
     }
-    // The replica opens these ports itself, once it has its directory.
+    Ok(ports)
+}
+
+/// Checks that the peer ports are free. The replica opens them once it has its directory.
+fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
     for address in &config.peer_addresses {
         listen(*address).map_err(|source| ServeError::Listen {
             address: Address::Tcp(*address),
@@ -148,10 +173,11 @@ async fn run(config: Config, stopping: watch::Receiver<bool>) -> Result<(), Serv
             source,
         })?;
     }
-    let ended = match config.is_witness {
-        true => witness(&config, ports, stopping).await?,
-        false => full(&config, ports, stopping).await?,
-    };
+    Ok(())
+}
+
+/// Returns the result of the process, given the reason if the replica has stopped by itself.
+fn conclude(config: &Config, ended: Option<StopReason>) -> Result<(), ServeError> {
     tracing::info!("stopped");
     match ended {
         None => Ok(()),
@@ -170,31 +196,15 @@ async fn run(config: Config, stopping: watch::Receiver<bool>) -> Result<(), Serv
     }
 }
 
-/// Serves as a replica with data.
-async fn full(
-    config: &Config,
-    ports: Vec<Port>,
-    stopping: watch::Receiver<bool>,
-) -> Result<Option<StopReason>, ServeError> {
-    data_dir::claim(&config.data_dir, false)?;
-    let early = Early::begin();
-    let ports = ports
-        .into_iter()
-        .map(|(clients, content)| (early.answer(clients), content));
-    let ports = ports.collect();
-    let store = Store::open_with_reserve(&store_file(&config.data_dir))?;
-    // The start fetches the data of a store that was damaged or is gone.
-    let api = start(config, store)?;
-    drop(early);
-    serve_api(config, api.into(), ports, stopping).await
-}
-
+/// Serves one opened store, until a signal arrives or `failed` resolves. Returns the latter's result.
 async fn serve_api(
     config: &Config,
     api: Arc<Api>,
+    failed: impl Future<Output = Option<StopReason>>,
     ports: Vec<Port>,
     stopping: watch::Receiver<bool>,
-) -> Result<Option<StopReason>, ServeError> {
+) -> Option<StopReason> {
+    let closing = api.node.closing(stopping.clone());
     announce::note_names(config);
     let data_dir = config.data_dir.display();
     tracing::info!(id = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");
@@ -205,14 +215,14 @@ async fn serve_api(
     );
     let announcing = tokio::spawn(announcing);
     tokio::spawn({
-        let (api, stopping) = (Arc::clone(&api), stopping.clone());
+        let (api, stopping) = (Arc::clone(&api), closing.clone());
         async move {
             let status = || (api.node.status(), api.archive_status().behind_since);
             api.views.run(status, stopping).await;
         }
     });
     tokio::spawn({
-        let (api, stopping) = (Arc::clone(&api), stopping.clone());
+        let (api, stopping) = (Arc::clone(&api), closing);
         async move { api.endings.follow(&api.node, stopping).await }
     });
     let ending_leases = tokio::spawn({
@@ -234,7 +244,7 @@ async fn serve_api(
         group: page::router(&api, config),
         ..Arc::clone(&api).routers()
     };
-    let ended = serve_all(config, routers, ended(&api), ports, stopping).await;
+    let ended = serve_all(config, routers, failed, ports, stopping.clone()).await;
     announcing.abort();
     ending_leases.abort();
     if let Some(compacting) = compacting {
@@ -243,41 +253,26 @@ async fn serve_api(
     if let Some(archiver) = &api.archiver {
         tokio::task::block_in_place(|| archiver.stop());
     }
-    // It may fail only now, when it writes what is left.
-    let stopped = api.node.stop().await;
+    if !api.node.is_repairing() || *stopping.borrow() {
+        api.node.begin_stop();
+    }
     if let Some(traces) = &api.traces {
         traces.stop().await;
     }
-    // The store knows better than the replica why the replica had to stop.
-    match api.reader.failure() {
-        Some(error) => Err(error.into()),
-        None => Ok(ended.or(stopped.err())),
-    }
-}
-
-/// Waits until the replica has stopped or its store has failed, and returns the reason. The replica itself would
-/// notice a failed store only at the next write.
-async fn ended(api: &Api) -> StopReason {
-    tokio::select! {
-        reason = api.node.ended() => reason,
-        error = api.reader.failed() => {
-            tracing::error!(%error, "the store can't go on");
-            StopReason::Machine(error.to_string().into())
-        }
-    }
+    ended
 }
 
 /// Serves as a witness.
 async fn witness(
     config: &Config,
-    ports: Vec<Port>,
+    monitoring: &Monitoring,
     stopping: watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
+    let ports = open_ports(config).await?;
+    check_peer_ports(config)?;
     data_dir::claim(&config.data_dir, true)?;
-    let metrics = Metrics::new(config.id, config.has_extensive_metrics);
-    expiry::watch(config, &metrics);
-    let views = Views::new(config.id);
-    let replica = group(config, &metrics, &views).start_witness()?;
+    let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
+    let replica = group(config, monitoring).start_witness()?;
     announce::note_names(config);
     let members = config.initial_members.iter();
     let names = members.map(|it| (it.id, it.name.clone()));
@@ -293,25 +288,44 @@ async fn witness(
         async move { views.run(status, stopping).await }
     });
     tracing::info!(id = %config.id, "a witness: it votes, and has no data");
-    let ended = node::ended(&witness.replica);
+    let ended = witness_ended(config, &witness.replica);
     let routers = Arc::clone(&witness).routers();
     let ended = serve_all(config, routers, ended, ports, stopping).await;
     let stopped = witness.replica.stop().await;
     Ok(ended.or(stopped.err()))
 }
 
-fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
-    let tokens = tokens(config)?;
-    let reader = store.reader();
-    let metrics = Metrics::new(config.id, config.has_extensive_metrics);
-    expiry::watch(config, &metrics);
-    metrics.add_store(reader.clone(), config.quota_bytes);
-    let views = Views::new(config.id);
-    let replica = archive::keep_log(config, group(config, &metrics, &views)).start_any({
-        let mut store = Some(store);
-        move || store.take().expect("it is opened once")
-    })?;
-    let archiver = archive::start(config, &replica)?;
+/// Waits until a witness has stopped. After each repair it claims its directory again, which may
+/// have been deleted.
+async fn witness_ended<M: RawStateMachine>(
+    config: &Config,
+    replica: &Replica<M>,
+) -> Option<StopReason> {
+    let mut last_repair = replica.status().repair;
+    loop {
+        let is_repaired = |it: &Status| it.repair != last_repair && !replica.is_repairing();
+        let status = until(replica, |it| it.stopped.is_some() || is_repaired(it)).await;
+        if let Some(reason) = replica.status().stopped {
+            return Some(reason);
+        }
+        last_repair = status.repair;
+        match data_dir::claim(&config.data_dir, true) {
+            Ok(()) => announce::note_names(config),
+            Err(error) => tracing::warn!("{error}"),
+        }
+    }
+}
+
+/// Creates the API for the store that the replica has currently opened.
+fn api(
+    config: &Config,
+    monitoring: &Monitoring,
+    replica: &Replica<Store>,
+    reader: Reader,
+    tokens: Tokens,
+) -> Result<Api, ServeError> {
+    let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
+    let archiver = archive::start(config, replica)?;
     let hub = Arc::new(Hub::new(reader.clone(), config.progress_interval));
     tokio::spawn({
         let hub = Arc::clone(&hub);
@@ -324,7 +338,7 @@ fn start(config: &Config, store: Store) -> Result<Api, ServeError> {
         endings: Endings::default(),
         reader,
         node: Node::new(
-            replica,
+            replica.clone(),
             config.request_bytes_max,
             Arc::clone(&metrics),
             Arc::clone(&views),
@@ -360,12 +374,8 @@ fn request_timeout(config: &Config) -> Duration {
     REQUEST_TIMEOUT + 2 * config.election_timeout
 }
 
-fn group<M: RawStateMachine>(
-    config: &Config,
-    metrics: &Arc<Metrics>,
-    views: &Arc<Views>,
-) -> Builder<M> {
-    let (metrics, views) = (Arc::clone(metrics), Arc::clone(views));
+fn group<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builder<M> {
+    let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
     let initial_members = config.initial_members.iter();
     let witnesses = initial_members.clone().filter(|it| it.is_witness);
     // A replica that has begun finds the other members in its log.
@@ -393,10 +403,6 @@ fn group<M: RawStateMachine>(
     if let Some(address) = &config.moved_to {
         builder = builder.address(address);
     }
-    builder = match &config.healing {
-        Some(healing) => builder.healing(healing.clone()),
-        None => builder.heal(false),
-    };
     if config.waits_for_all {
         builder = builder.bootstrap(|it| it.wait_for_all = true);
     }
@@ -413,6 +419,9 @@ fn group<M: RawStateMachine>(
             it.token.clone_from(&config.token);
         })
         .data_dir(log_dir(&config.data_dir))
+        .layout(&config.data_dir, [store_file(&config.data_dir)])
+        .release(env!("CARGO_PKG_VERSION"))
+        .healing(|it| it.clone_from(&config.healing))
         .timing(timing)
         .options(|it| {
             it.retained_entries = Some(config.snapshot_count);
@@ -442,12 +451,11 @@ fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
     initial_members.chain([own]).map(|it| (it.id, it)).collect()
 }
 
-/// Serves until `stopping` is set, or until the replica has stopped by itself. In the second case it returns the
-/// reason.
+/// Serves until `stopping` is set or `broken` resolves, and returns the result of the latter.
 async fn serve_all(
     config: &Config,
     routers: Routers,
-    broken: impl Future<Output = StopReason>,
+    broken: impl Future<Output = Option<StopReason>>,
     ports: Vec<Port>,
     mut stopping: watch::Receiver<bool>,
 ) -> Option<StopReason> {
@@ -465,11 +473,11 @@ async fn serve_all(
     notify(NotifyState::Ready);
     let failure = tokio::select! {
         _ = stopping.wait_for(|stop| *stop) => None,
-        reason = broken => Some(reason),
+        reason = broken => reason,
     };
     tracing::info!("stopping");
     // After a failure the member may heal. systemd would end it if it had said that it stops.
-    if failure.is_none() {
+    if *stopping.borrow() {
         notify(NotifyState::Stopping);
     }
     stop_servers.cancel();

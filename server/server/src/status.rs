@@ -47,7 +47,7 @@ pub fn not_changed(error: MembersError) -> Status {
         MembersError::NoLeader => no_leader(),
         MembersError::Busy => too_many_requests(),
         MembersError::DiskFull => log_full(),
-        MembersError::Stopped => stopped(),
+        MembersError::Stopped | MembersError::Repairing => stopped(),
         MembersError::Refused(error) => change_refused(error),
         MembersError::BadAddress { .. } => bad_member_urls(),
         MembersError::UnderWay | MembersError::OtherVersion { .. } => {

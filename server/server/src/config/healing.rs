@@ -4,10 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
-use little_raft::heal::Healing;
+use little_raft::config::HealingOptions;
+use little_raft::error::StartError;
+use little_raft::internals::Healing;
+use little_raft::storage::Identity;
 use little_raft_cli::times::seconds;
 
-use crate::data_dir::{log_dir, store_file};
+use crate::data_dir::log_dir;
 
 /// How a member that has lost data becomes whole again.
 #[derive(Args, Clone, Debug)]
@@ -35,15 +38,23 @@ pub struct HealingArgs {
 }
 
 impl HealingArgs {
-    /// Returns the library's settings for this data directory, unless healing is off.
-    pub(super) fn healing(&self, data_dir: &Path) -> Option<Healing> {
-        let healing = Healing::new(data_dir)
-            .log_dir(log_dir(data_dir))
-            .state(store_file(data_dir))
-            .version(env!("CARGO_PKG_VERSION"))
-            .repairs_per_day(self.repairs_per_day)
-            .scrub_interval(self.scrub_interval().unwrap_or(Duration::MAX));
-        self.heal.then_some(healing)
+    /// Returns the library's settings.
+    pub(super) fn options(&self) -> HealingOptions {
+        let mut options = HealingOptions::default();
+        options.enabled = self.heal;
+        options.repairs_per_day = self.repairs_per_day;
+        options.scrub_interval = self.scrub_interval().unwrap_or(Duration::MAX);
+        options
+    }
+
+    /// Returns the member that the directory's member file records, unless self-healing is off.
+    pub(super) fn former_member(&self, data_dir: &Path) -> Result<Option<Identity>, StartError> {
+        match self.heal {
+            true => Healing::new(data_dir)
+                .log_dir(log_dir(data_dir))
+                .former_member(),
+            false => Ok(None),
+        }
     }
 
     /// Returns the time between two passes, if there are any.

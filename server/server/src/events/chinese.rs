@@ -2,9 +2,9 @@
 
 use little_raft::cluster::{Member, Role};
 use little_raft::error::StopReason;
-use little_raft::heal::Repair;
+
 use little_raft::internals::{Campaign, IgnoreReason, StepDown, VoteRefusal};
-use little_raft::status::{Event, RaftEvent, State};
+use little_raft::status::{Event, RaftEvent, Repair, State};
 
 /// Returns what has happened, without the replica. An event without a sentence here stays English.
 pub fn sentence(event: &Event) -> String {
@@ -158,7 +158,8 @@ fn stopped(reason: &StopReason) -> String {
             lost.at
         ),
         StopReason::Storage(error) => format!("它的存储出错：{error}"),
-        StopReason::Damaged(damage) | StopReason::DamagedSnapshot(damage) => format!("它的数据已损坏：{damage}"),
+        StopReason::Damaged(damage) | StopReason::DamagedSnapshot(damage) | StopReason::DamagedState(damage) => format!("它的数据已损坏：{damage}"),
+        StopReason::RestartFailed { error, .. } => format!("修复后未能重新启动：{error}"),
         StopReason::Machine(error) => format!("它的状态机出错：{error}"),
         StopReason::Diverged { index } => format!(
             "在索引 {index} 处，它的状态与多数副本的不同：成员是从不同时刻的拷贝恢复的，状态机不是确定性的，它的快照有遗漏，\

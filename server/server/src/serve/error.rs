@@ -3,9 +3,9 @@
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 
-use little_raft::error::{StartError, StopReason};
-use little_raft::heal::Damage;
+use little_raft::error::{StartError, StopReason, StorageError};
 
 use crate::api::JwtError;
 use crate::config::{Address, ConfigError};
@@ -57,6 +57,14 @@ pub enum ServeError {
     /// The replica couldn't start.
     #[error("the replica can't start: {0}")]
     Start(StartError),
+    /// The replica could not start again after a repair.
+    #[error("the replica can't start: {error}")]
+    Restart {
+        /// The message of the error.
+        error: Arc<str>,
+        /// Whether data is still corrupt or missing.
+        is_corrupt: bool,
+    },
     /// The replica stopped because of a failure.
     #[error("the replica stopped: {0}")]
     Stopped(StopReason),
@@ -98,6 +106,7 @@ impl ServeError {
                 let skip = skip::command_line(data_dir, entry);
                 Self::Command { reason, skip }
             }
+            StopReason::RestartFailed { error, is_corrupt } => Self::Restart { error, is_corrupt },
             reason => Self::Stopped(reason),
         }
     }
@@ -107,23 +116,20 @@ impl ServeError {
         match self {
             Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
             Self::Store(StoreError::Damaged { .. })
-            | Self::Stopped(StopReason::Damaged(_) | StopReason::DamagedSnapshot(_)) => {
-                ExitCode::from(3)
-            }
-            Self::Start(error) if Damage::of_start(error).is_some() => ExitCode::from(3),
+            | Self::Stopped(
+                StopReason::Damaged(_)
+                | StopReason::DamagedSnapshot(_)
+                | StopReason::DamagedState(_),
+            )
+            | Self::Start(
+                StartError::Storage(StorageError::Damaged(_))
+                | StartError::Damaged(_)
+                | StartError::DamagedState(_),
+            )
+            | Self::Restart {
+                is_corrupt: true, ..
+            } => ExitCode::from(3),
             _ => ExitCode::from(1),
-        }
-    }
-
-    /// Returns the damage that a repair may undo. For a damaged log or a missing state, the replica's start has tried that already.
-    pub(super) fn damage(&self) -> Option<Damage> {
-        match self {
-            Self::Store(error @ StoreError::Damaged { .. }) => {
-                Some(Damage::State(error.to_string()))
-            }
-            Self::Start(error @ StartError::DamagedState(_)) => Damage::of_start(error),
-            Self::Stopped(reason) => Damage::of(reason),
-            _ => None,
         }
     }
 }

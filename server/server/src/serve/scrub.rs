@@ -12,7 +12,7 @@ const STEP_BYTES: usize = 1_000_000;
 const PAUSE: Duration = Duration::from_millis(100);
 const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Makes a pass after each interval. Damage fails the store, and that ends the replica.
+/// Makes a pass after each interval. Damage fails the store, which starts a repair.
 pub(super) async fn run(reader: Reader, interval: Duration) {
     // The library reads the log at the end of each interval.
     sleep(interval / 2).await;
@@ -29,7 +29,7 @@ pub(super) async fn run(reader: Reader, interval: Duration) {
     }
 }
 
-/// Fails the store, which stops the replica, if the store's file is deleted.
+/// Fails the store, which starts a repair, if the store's file is deleted.
 pub(super) async fn watch_file(reader: Reader) {
     while reader.check_exists().is_ok() {
         sleep(EXISTENCE_INTERVAL).await;

@@ -48,18 +48,28 @@ fn with_a_key(file: &File, key: &Bytes) -> Store {
     store
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn damage_that_a_read_meets_ends_the_server() {
+#[test]
+fn damage_that_a_read_meets_ends_the_server() {
     let data_dir = format!("little-raft-serve-{}", std::process::id());
     let data_dir = std::env::temp_dir().join(data_dir);
-    let config = one_of_two(&data_dir);
+    let mut config = one_of_two(&data_dir);
+    config.client_ports.clear();
     let key = Bytes::from_static(b"key");
     let file = File::default();
     let store = with_a_key(&file, &key);
     let reader = store.reader();
     let (_stop, stopping) = watch::channel(false);
-    let api = start(&config, store).expect("it starts").into();
-    let served = tokio::spawn(async move { serve_api(&config, api, vec![], stopping).await });
+    let (sender, ended) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        let mut store = Some(store);
+        let open = move || Ok(store.take().expect("no other member can repair it"));
+        sender.send(full::serve(
+            &config,
+            &Monitoring::new(&config),
+            open,
+            &stopping,
+        ))
+    });
 
     let request = RangeRequest {
         key,
@@ -68,8 +78,8 @@ async fn damage_that_a_read_meets_ends_the_server() {
     assert_eq!(reader.range(&request).unwrap().0.count, 1);
     file.rot();
     assert_eq!(reader.range(&request).unwrap_err(), Refusal::Corrupt);
-    let ended = tokio::time::timeout(Duration::from_secs(30), served).await;
-    let error = ended.expect("it ends").unwrap().unwrap_err();
+    let ended = ended.recv_timeout(Duration::from_secs(30));
+    let error = ended.expect("it ends").unwrap_err();
     let is_damage = matches!(error, ServeError::Store(StoreError::Damaged { .. }));
     assert!(is_damage, "{error}");
     drop(std::fs::remove_dir_all(data_dir));

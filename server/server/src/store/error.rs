@@ -155,6 +155,14 @@ pub enum ShrinkError {
 }
 
 impl StoreError {
+    /// Describes the corruption, without advice, if this error is about corruption.
+    pub fn corruption(&self) -> Option<String> {
+        let Self::Damaged { path, what } = self else {
+            return None;
+        };
+        Some(format!("the store {} is damaged: {what}", path.display()))
+    }
+
     /// Converts redb's `error` about the store in `path`.
     pub(super) fn of(path: &Path, action: &'static str, error: redb::Error) -> Self {
         let path = path.to_owned();
@@ -193,7 +201,10 @@ fn is_about_content(error: &io::Error) -> bool {
 
 impl From<StoreError> for io::Error {
     fn from(error: StoreError) -> Self {
-        Self::other(error)
+        match error.corruption() {
+            Some(text) => Self::new(io::ErrorKind::InvalidData, text),
+            None => Self::other(error),
+        }
     }
 }
 

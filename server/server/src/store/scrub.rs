@@ -1,6 +1,6 @@
 //! Checks stored records that nobody has asked for.
 
-use little_raft::heal::drop_from_page_cache;
+use little_raft::internals::drop_from_page_cache;
 
 use super::Reader;
 use super::error::StoreError;

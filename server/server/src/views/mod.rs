@@ -100,6 +100,8 @@ impl Views {
         status: impl Fn() -> (Status, Option<SystemTime>),
         mut stopping: watch::Receiver<bool>,
     ) {
+        // It runs again after a repair.
+        self.is_over.send_replace(false);
         tokio::select! {
             () = self.look(status) => {}
             _ = stopping.wait_for(|stop| *stop) => {}

@@ -10,7 +10,7 @@ pub mod skipped;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -277,10 +277,15 @@ impl Server {
     }
 
     /// SIGTERM. It stops in order.
-    pub fn stop(&mut self) {
+    pub fn stop(&mut self) -> ExitStatus {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, Signal::TERM).expect("it runs");
-        self.child.wait().expect("it can be waited for");
+        self.child.wait().expect("it can be waited for")
+    }
+
+    /// Returns the exit status, if the server has ended.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("it can be waited for")
     }
 
     /// Returns the bytes of memory that it takes.

@@ -5,7 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use little_raft::heal::{Damage, Healing};
+use little_raft::config::HealingOptions;
+use little_raft::internals::{Damage, Healing};
 use little_raft::raw::DurableStateMachine;
 use little_raft_api::etcdserverpb::PutRequest;
 use little_raft_server::command::command::Kind;
@@ -182,7 +183,9 @@ fn old_data_goes_early_only_if_the_disk_is_small_and_two_others_have_everything(
     };
     let data = data(&three[2]);
     let healing = Healing::new(&data).log_dir(data.join("raft"));
-    let healing = healing.state(data.join("large")).repairs_per_day(1000);
+    let mut options = HealingOptions::default();
+    options.repairs_per_day = 1000;
+    let healing = healing.state(data.join("large")).options(options);
     let stays = |bytes: u64| {
         let large = fs::File::create(data.join("large")).expect("it is made");
         large.set_len(bytes).expect("it has no blocks");
@@ -338,4 +341,48 @@ fn running_member_heals_after_its_store_is_deleted() {
     fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
     await_whole(&three[2]);
     assert!(data(&three[2]).join("store.redb").exists());
+}
+
+#[test]
+fn running_witness_heals_after_its_directory_is_removed() {
+    let three = Server::two_and_a_witness();
+    soon(&three[0].client_url, &["put", "key", VALUE]);
+    let directory = data(&three[2]);
+    until("its member file", || {
+        directory.with_extension("member").exists()
+    });
+    fs::rename(&directory, directory.with_extension("old")).expect("renames");
+    until("the repair", || three[2].said().contains(WHOLE));
+    until("the directory to be claimed", || {
+        directory.join("witness").exists()
+    });
+}
+
+#[test]
+fn corruption_that_cannot_be_repaired_ends_a_running_server_with_code_3() {
+    let mut three = three(&["--repairs-per-day=0"]);
+    fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
+    until("it to end", || three[2].exit_status().is_some());
+    assert_eq!(three[2].exit_status().and_then(|it| it.code()), Some(3));
+    let log = three[2].said();
+    assert!(log.contains("this member can't heal"), "{log}");
+    let last = log.lines().last().expect("it has logged");
+    assert!(
+        last.contains("store.redb is damaged") && last.contains("restore a backup"),
+        "{log}"
+    );
+}
+
+#[test]
+fn signal_interrupts_a_repair() {
+    let mut three = three(&[]);
+    three[0].kill();
+    three[1].kill();
+    fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
+    until("the repair", || {
+        three[2].said().contains("asks its group for the data")
+    });
+    assert!(http(three[2].address(), "/livez").contains("ok"));
+    assert_eq!(three[2].stop().code(), Some(3));
+    assert!(!three[2].said().contains("this member can't heal"));
 }
