@@ -34,6 +34,7 @@ const OF_THE_LIBRARY: &[&str] = &[
     "is no witness of its group",
     "nobody could reach replica",
     "this build has no",
+    "a durable state machine needs a directory",
 ];
 
 /// Returns a source file with each string on one line.
