@@ -48,7 +48,7 @@ pub(super) fn serve(
 ) -> Result<Option<StopReason>, ServeError> {
     let mut runtime = api_runtime()?;
     let (mut early, mut ports) = runtime.block_on(open_ports_early(config))?;
-    super::check_peer_ports(config)?;
+    runtime.block_on(async { super::check_peer_ports(config) })?;
     data_dir::claim(&config.data_dir, false)?;
     let mut first_tokens = Some(tokens(config)?);
     let shared = Shared::default();
