@@ -6,4 +6,4 @@ pub use little_raft_net::Certificates;
 #[cfg(feature = "net")]
 pub use little_raft_net::Tls;
 
-pub use crate::options::{BootstrapOptions, Options};
+pub use crate::options::{BootstrapOptions, HealingOptions, Options};

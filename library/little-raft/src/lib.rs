@@ -57,7 +57,7 @@
 pub mod cluster;
 pub mod config;
 pub mod error;
-pub mod heal;
+
 #[cfg(feature = "internals")]
 pub mod internals;
 pub mod raw;
@@ -73,6 +73,8 @@ mod clock;
 #[cfg(feature = "internals")]
 mod export;
 mod leadership;
+mod heal;
+mod lifecycle;
 mod members;
 mod options;
 #[cfg(feature = "internals")]
