@@ -1,139 +1,159 @@
-//! Counters that store their state themselves, each in a file. After a restart they go on from there, and apply no command
-//! twice. A copy of the count is then the beginning of a new group.
+//! A counter that stores its state in a file, so that a restart does not replay the log.
+use std::error::Error;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::{env, error};
 
-use little_raft::error::StartError;
-use little_raft::recovery::{Restoration, restore_group};
-use little_raft::state_machine::LibraryState;
-use little_raft::{Entry, Position, Replica, StateMachine};
+use little_raft::error::{StartError, StorageError};
+use little_raft::raw::{
+    Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
+};
+use little_raft::{Context, Replica};
+use little_raft_tools::restore::{Restoration, restore_group};
 
 #[derive(Default)]
 struct Counter {
-    count: u64,
-    /// The position and the library's state that are in the file.
+    total: u64,
+    /// The arguments of the last commit.
     stored: (Position, LibraryState),
     dir: PathBuf,
     applied_since_start: u64,
 }
 
 impl Counter {
-    fn open(dir: PathBuf) -> io::Result<Self> {
-        fs::create_dir_all(&dir)?;
-        // A process that was killed may not have flushed the directory.
-        File::open(&dir)?.sync_all()?;
+    /// Opens the state in `dir`, and distinguishes corruption from I/O errors.
+    fn open(dir: &Path) -> Result<Self, StorageError> {
+        // A killed process may not have synced the directory.
+        File::open(dir)?.sync_all()?;
         let mut counter = Self {
-            dir,
+            dir: dir.to_owned(),
             ..Self::default()
         };
-        let mut file = match File::open(counter.dir.join("count")) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(counter),
-            file => file?,
-        };
-        let mut numbers = [[0; 8]; 3];
-        file.read_exact(numbers.as_flattened_mut())?;
-        let [count, term, index] = numbers.map(u64::from_le_bytes);
-        let mut library = Vec::new();
-        file.read_to_end(&mut library)?;
-        counter.count = count;
-        counter.stored = (Position::new(index, term), LibraryState(library.into()));
+        match fs::read(dir.join("counter")) {
+            Ok(file) => {
+                let damaged = || StorageError::Damaged("the counter file is corrupt".into());
+                (counter.total, counter.stored) = parse(&file).ok_or_else(damaged)?;
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error.into()),
+        }
         Ok(counter)
     }
 }
 
-impl StateMachine for Counter {
+/// Parses the file that `commit` writes.
+fn parse(file: &[u8]) -> Option<(u64, (Position, LibraryState))> {
+    let (data, checksum) = file.split_last_chunk()?;
+    if crc32c::crc32c(data) != u32::from_le_bytes(*checksum) {
+        return None;
+    }
+    let (total, data) = data.split_first_chunk()?;
+    let (index, data) = data.split_first_chunk()?;
+    let (term, library) = data.split_first_chunk()?;
+    let position = Position::new(u64::from_le_bytes(*index), u64::from_le_bytes(*term));
+    let library = LibraryState(library.to_vec().into());
+    Some((u64::from_le_bytes(*total), (position, library)))
+}
+
+impl RawStateMachine for Counter {
+    type Kind = Durable;
+    type Command = u64;
     type Response = u64;
     type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, _entry: Entry<'_>) -> u64 {
-        self.count += 1;
+    const COMMAND_ENCODING: Encoding<u64> = Encoding::MESSAGE_PACK;
+    const RESPONSE_ENCODING: Option<Encoding<u64>> = Some(Encoding::MESSAGE_PACK);
+
+    fn apply(&mut self, add: u64, _: &Context) -> io::Result<u64> {
+        self.total = self.total.saturating_add(add);
         self.applied_since_start += 1;
-        self.count
+        Ok(self.total)
     }
 
-    /// Renaming the file stores the count, the position and the library's state at once.
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        let numbers = [self.count, upto.term, upto.index].map(u64::to_le_bytes);
-        let (new, file) = (self.dir.join("count.new"), self.dir.join("count"));
-        let mut written = File::create(&new)?;
-        written.write_all(numbers.as_flattened())?;
-        written.write_all(&library.0)?;
-        written.sync_all()?;
-        fs::rename(new, file)?;
-        File::open(&self.dir)?.sync_all()?;
-        self.stored = (upto, library.clone());
-        Ok(())
-    }
-    fn durable(&self) -> Option<(Position, LibraryState)> {
-        Some(self.stored.clone())
-    }
-
-    /// For a follower that lags so far behind that the log no longer has what it needs.
     fn snapshot(&self) -> io::Result<Vec<u8>> {
-        Ok(self.count.to_le_bytes().to_vec())
+        Ok(self.total.to_le_bytes().to_vec())
     }
+
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        let mut count = [0; 8];
-        snapshot.read_exact(&mut count)?;
-        self.count = u64::from_le_bytes(count);
+        let mut total = [0; 8];
+        snapshot.read_exact(&mut total)?;
+        self.total = u64::from_le_bytes(total);
         Ok(())
+    }
+}
+
+impl DurableStateMachine for Counter {
+    fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()> {
+        let numbers = [self.total, position.index, position.term].map(u64::to_le_bytes);
+        let mut data = [numbers.as_flattened(), &library.0].concat();
+        data.extend(crc32c::crc32c(&data).to_le_bytes());
+
+        // The rename stores the state, the position and the library's state atomically.
+        let temporary = self.dir.join("counter.tmp");
+        let mut file = File::create(&temporary)?;
+        file.write_all(&data)?;
+        file.sync_all()?;
+        fs::rename(temporary, self.dir.join("counter"))?;
+        File::open(&self.dir)?.sync_all()?;
+        self.stored = (position, library.clone());
+        Ok(())
+    }
+
+    fn durable(&self) -> (Position, LibraryState) {
+        self.stored.clone()
     }
 }
 
 fn members() -> [(u64, String); 3] {
-    [1, 2, 3].map(|id: u64| (id, format!("127.0.0.1:713{id}")))
+    [1, 2, 3].map(|id| (id, format!("127.0.0.1:713{id}")))
 }
 
 fn start(dir: &Path) -> Result<[Replica<Counter>; 3], StartError> {
     let start = |id: u64| {
-        let machine = dir.join(format!("machine-{id}"));
-        let counter = Counter::open(machine).expect("the file can be read");
-        let replica = Replica::builder(id).members(members());
-        let log = dir.join(format!("log-{id}"));
-        replica.data_dir(log).start(counter)
+        Replica::builder(id)
+            .members(members())
+            .data_dir(dir.join(id.to_string()))
+            .start_durable(Counter::open)
     };
     Ok([start(1)?, start(2)?, start(3)?])
 }
 
-/// Makes the data of member `id` of a new group, which begins with this count.
-fn restore(dir: &Path, id: u64, count: u64) -> Result<(), Box<dyn error::Error>> {
-    let restoration = Restoration::new(id, members(), count);
-    restore_group(dir.join(format!("log-{id}")), &restoration)?;
+/// Creates the data directory of member `id` of a new cluster that starts from a backup.
+fn restore(data_dir: &Path, id: u64, total: u64) -> Result<(), Box<dyn Error>> {
+    let restoration = Restoration::new(id, members(), total);
+    restore_group(data_dir, &restoration)?;
+    let state_dir = data_dir.join("state");
+    fs::create_dir_all(&state_dir)?;
+    let mut counter = Counter::open(&state_dir)?;
+    counter.total = total;
     let (position, library) = restoration.machine_at();
-    let mut counter = Counter::open(dir.join(format!("machine-{id}")))?;
-    counter.count = count;
     counter.commit(position, &library)?;
     Ok(())
 }
 
-fn main() -> Result<(), Box<dyn error::Error>> {
-    let dir = env::temp_dir().join("durable");
-    let _ = fs::remove_dir_all(&dir);
-    let (old, new) = (dir.join("old"), dir.join("new"));
-    let replicas = start(&old)?;
-    for _ in 0..10 {
-        replicas[0].propose("+1").wait()?;
-    }
+fn main() -> Result<(), Box<dyn Error>> {
+    let dir = tempfile::tempdir()?;
+    let (original, restored) = (dir.path().join("original"), dir.path().join("restored"));
+    let replicas = start(&original)?;
+    replicas[0].propose(10).wait()?;
     for replica in replicas {
         replica.stop().wait()?;
     }
 
-    let replicas = start(&old)?;
-    let look = |counter: &Counter| (counter.count, counter.applied_since_start);
-    let (count, again) = replicas[0].read(look).wait()?;
-    println!("replica 1 goes on at {count}");
-    assert_eq!(again, 0, "commands were applied again");
+    let replicas = start(&original)?;
+    let read = replicas[0].read(|counter| (counter.total, counter.applied_since_start));
+    let (total, replayed) = read.wait()?;
+    println!("total after a restart: {total}");
+    assert_eq!(replayed, 0, "commands were applied again");
     for replica in replicas {
         replica.stop().wait()?;
     }
 
     for id in 1..=3 {
-        restore(&new, id, count)?;
+        restore(&restored.join(id.to_string()), id, total)?;
     }
-    let replicas = start(&new)?;
-    let count = replicas[0].propose("+1").wait()?;
-    println!("a new group goes on, and counted to {count}");
+    let replicas = start(&restored)?;
+    let total = replicas[0].propose(1).wait()?;
+    println!("total in the restored cluster: {total}");
     Ok(())
 }

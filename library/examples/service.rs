@@ -1,95 +1,193 @@
-//! The stock of a shop: an HTTP service in several processes.
+//! A service registry with an HTTP API. Each process runs one replica.
 use std::collections::BTreeMap;
-use std::time::Duration;
-use std::{env, error};
+use std::env;
+use std::error::Error;
+use std::net::SocketAddr;
+use std::time::{Duration, SystemTime};
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use little_raft::Replica;
-use little_raft::typed::{Machine, Typed};
+use little_raft::error::{ReadError, StopReason};
+use little_raft::request::Leadership;
+use little_raft::{Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
 
-/// The number of each thing in stock. All replicas have it.
+/// The replicated state.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Stock {
-    counts: BTreeMap<String, u64>,
+struct Registry {
+    services: BTreeMap<String, Service>,
 }
 
-/// A change of the stock.
-#[derive(Serialize, Deserialize)]
-enum Change {
-    Deliver { item: String, count: u64 },
-    Sell { item: String, count: u64 },
+#[derive(Clone, Serialize, Deserialize)]
+struct Service {
+    address: SocketAddr,
+    healthy: bool,
+    expires: SystemTime,
 }
 
-impl Machine for Stock {
-    type Command = Change;
-    /// The number that is left. If there isn't enough, nothing is sold.
-    type Response = Option<u64>;
+#[derive(Debug, Serialize, Deserialize)]
+enum Command {
+    Register {
+        name: String,
+        address: SocketAddr,
+        ttl_secs: u32,
+    },
+    SetHealth {
+        name: String,
+        healthy: bool,
+    },
+}
 
-    fn apply(&mut self, change: Change, _time: u64) -> Option<u64> {
-        let (item, left) = match change {
-            Change::Deliver { item, count } => {
-                let there = self.counts.get(&item).unwrap_or(&0);
-                let left = there.saturating_add(count);
-                (item, left)
+impl StateMachine for Registry {
+    type Command = Command;
+    /// Whether the name was registered before the command.
+    type Response = bool;
+
+    fn apply(&mut self, command: Command, context: &Context) -> bool {
+        match command {
+            Command::Register {
+                name,
+                address,
+                ttl_secs,
+            } => {
+                let service = Service {
+                    address,
+                    healthy: true,
+                    expires: context.time + Duration::from_secs(ttl_secs.into()),
+                };
+                self.services.insert(name, service).is_some()
             }
-            Change::Sell { item, count } => {
-                let left = self.counts.get(&item)?.checked_sub(count)?;
-                (item, left)
+            Command::SetHealth { name, healthy } => {
+                let service = self.services.get_mut(&name);
+                service.map(|service| service.healthy = healthy).is_some()
             }
-        };
-        self.counts.insert(item, left);
-        Some(left)
+        }
+    }
+
+    fn wake_at(&self) -> Option<SystemTime> {
+        self.services.values().map(|service| service.expires).min()
+    }
+
+    fn wake(&mut self, context: &Context) {
+        self.services.retain(|_, it| it.expires > context.time);
     }
 }
 
-type Shop = Replica<Typed<Stock>>;
-type Answer = Result<Json<Option<u64>>, (StatusCode, String)>;
+type HttpResult<T> = Result<Json<T>, (StatusCode, String)>;
 
-async fn change(State(shop): State<Shop>, Json(change): Json<Change>) -> Answer {
-    let changed = shop.submit(&change, Duration::from_secs(10)).await;
-    changed.map(|it| Json(it.response)).map_err(unavailable)
+async fn execute(
+    State(replica): State<Replica<Registry>>,
+    Json(command): Json<Command>,
+) -> HttpResult<bool> {
+    let response = replica.propose(command).await;
+    response.map(Json).map_err(unavailable)
 }
 
-async fn show(State(shop): State<Shop>, Path(item): Path<String>) -> Answer {
-    let read = shop.read(move |stock| stock.counts.get(&item).copied());
-    read.await.map(Json).map_err(unavailable)
+async fn lookup(
+    State(replica): State<Replica<Registry>>,
+    Path(name): Path<String>,
+) -> HttpResult<Option<SocketAddr>> {
+    let address = replica.read(move |registry| {
+        let service = registry.services.get(&name)?;
+        service.healthy.then_some(service.address)
+    });
+    address.await.map(Json).map_err(unavailable)
 }
 
-fn unavailable(error: impl error::Error) -> (StatusCode, String) {
+fn unavailable(error: impl Error) -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
+/// Checks the health of all services once per second, while this replica is the leader.
+async fn monitor(replica: &Replica<Registry>) -> Result<(), StopReason> {
+    loop {
+        let leadership = replica.leadership().await?;
+        println!("monitor: started in term {}", leadership.term());
+        let work = async {
+            loop {
+                if let Err(error) = check_health(replica, &leadership).await {
+                    eprintln!("monitor: {error}");
+                }
+                sleep(Duration::from_secs(1)).await;
+            }
+        };
+        tokio::select! {
+            lost = leadership.lost() => lost?,
+            () = work => {}
+        }
+    }
+}
+
+async fn check_health(
+    replica: &Replica<Registry>,
+    leadership: &Leadership<Registry>,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    for (name, service) in replica.read(|it| it.services.clone()).await? {
+        let connect = timeout(Duration::from_secs(1), TcpStream::connect(service.address));
+        let healthy = matches!(connect.await, Ok(Ok(_)));
+        if healthy != service.healthy {
+            let command = Command::SetHealth { name, healthy };
+            leadership.propose(command).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Prints the size of the registry, and then every command that is committed after that.
+async fn audit(replica: &Replica<Registry>) -> Result<(), ReadError> {
+    loop {
+        let size = replica.read_stale(|it| it.services.len()).await?;
+        println!("audit: {} services at index {}", size.value, size.applied);
+        let mut subscription = replica.subscribe(size.applied + 1);
+        loop {
+            match subscription.recv().await {
+                Ok(item) => println!("audit: {} {:?}", item.index, item.command),
+                // This task lags beyond the retained log, so it starts again from the state.
+                Err(ReadError::Compacted { .. }) => break,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn error::Error>> {
+async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt::init();
-    let mut arguments = env::args().skip(1);
-    let id = arguments.next().ok_or("name the number of this replica")?;
-    let at = |id: u64| (id, format!("127.0.0.1:700{id}"));
-    let replica = Replica::builder(id.parse::<u64>()?).data_dir(format!("data-{id}"));
-    let replica = match arguments.next() {
-        // The first three bootstrap the group.
-        None => replica.members([1, 2, 3].map(at)),
-        // Any member accepts new ones.
-        Some(member) => replica.join(member).address(format!("127.0.0.1:700{id}")),
+    let mut args = env::args().skip(1);
+    let id: u64 = args
+        .next()
+        .ok_or("usage: ID [MEMBER_ADDRESS...]")?
+        .parse()?;
+    let seeds: Vec<String> = args.collect();
+
+    let raft_address = |id: u64| format!("127.0.0.1:{}", 7000 + id);
+    let builder = Replica::builder(id).data_dir(format!("data-{id}"));
+    let builder = if seeds.is_empty() {
+        builder.members([1, 2, 3].map(|id| (id, raft_address(id))))
+    } else {
+        builder.join(seeds).address(raft_address(id))
     };
-    let shop = replica.start(Typed(Stock::default()))?;
-    let stopped = shop.status_when(|status| status.stopped.is_some());
+    let replica = builder.start(Registry::default)?;
 
     let routes = Router::new()
-        .route("/", post(change))
-        .route("/{item}", get(show))
-        .with_state(shop);
-    let listener = TcpListener::bind(format!("127.0.0.1:800{id}")).await?;
-    println!("replica {id} answers at http://{}", listener.local_addr()?);
-    // If its disk fails, for example, a replica stops, and the log says why.
-    let end = async { drop(stopped.await) };
-    axum::serve(listener, routes)
-        .with_graceful_shutdown(end)
-        .await?;
-    Err("the replica has stopped".into())
+        .route("/", post(execute))
+        .route("/{name}", get(lookup))
+        .with_state(replica.clone());
+    let listener = TcpListener::bind(format!("127.0.0.1:{}", 8000 + id)).await?;
+    println!("replica {id} serves http://{}", listener.local_addr()?);
+
+    // `monitor` and `audit` end if the replica stops, for example because its disk has failed.
+    let result: Result<(), Box<dyn Error>> = tokio::select! {
+        result = axum::serve(listener, routes) => result.map_err(Into::into),
+        result = monitor(&replica) => result.map_err(Into::into),
+        result = audit(&replica) => result.map_err(Into::into),
+        result = tokio::signal::ctrl_c() => result.map_err(Into::into),
+    };
+    // Transfers leadership first, and returns the cause if the replica has failed.
+    replica.stop().await?;
+    result
 }

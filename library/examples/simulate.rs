@@ -1,12 +1,17 @@
-//! Runs replicas of the counter through crashes, lost messages and failing disks, in simulated time.
+//! Tests a state machine under crashes, message loss and disk failures, in simulated time.
 mod common;
 
 use common::Counter;
-use little_raft_sim::simulate;
+use little_raft::raw::Encoding;
+use little_raft_sim::{Chance, simulate};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let command = |_: &mut little_raft_sim::Chance<'_>| b"+1".to_vec();
-    let passed = simulate(Counter::default, command, 1..=20)?;
+    let workload = |chance: &mut Chance<'_>| {
+        let command: u64 = chance.below(10);
+        let encoded = (Encoding::MESSAGE_PACK.encode)(&command);
+        encoded.expect("a number can be encoded").to_vec()
+    };
+    let passed = simulate(Counter::default, workload, 1..=20)?;
     println!("{} runs passed", passed.seeds);
     Ok(())
 }

@@ -10,23 +10,24 @@ use std::task::{Context, Poll, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-/// An operation under way. Await it on any executor, or [`wait`](Self::wait) for it on a thread.
+/// The result of an operation in progress. Await it on any executor, or block with
+/// [`wait`](Self::wait).
 ///
-/// The operation goes on whether or not anybody looks: dropping a `Pending` cancels nothing. Each ends exactly once,
-/// also when the replica stops or panics.
+/// The operation runs whether or not it is polled, and dropping a `Pending` does not cancel it. It
+/// always resolves, even if the replica stops or panics.
 #[must_use = "dropping this loses the outcome, though the operation goes on"]
 pub struct Pending<T, E> {
     slot: Arc<Slot<Result<T, E>>>,
 }
 
 impl<T, E> Pending<T, E> {
-    /// Blocks this thread until the operation has ended.
+    /// Blocks the current thread until the operation completes. In async code, use `.await`.
     ///
     /// # Errors
-    /// The operation's own.
+    /// The error of the operation.
     ///
     /// # Panics
-    /// In a state machine's `apply` and in a read, if the operation has not ended: it would wait for itself.
+    /// If it would block inside `apply` or a read closure, because that would deadlock.
     pub fn wait(self) -> Result<T, E> {
         assert!(
             !is_replica_thread() || self.is_ready(),
@@ -40,10 +41,10 @@ impl<T, E> Pending<T, E> {
         }
     }
 
-    /// Like [`wait`](Self::wait), but not longer than `timeout`.
+    /// Blocks like [`wait`](Self::wait), but for at most `timeout`.
     ///
     /// # Errors
-    /// Gives itself back when the time is over: the operation is still under way and can be waited for again.
+    /// Returns `self` after the timeout. The operation continues, and can be awaited again.
     pub fn wait_timeout(self, timeout: Duration) -> Result<Result<T, E>, Self> {
         let begun = Instant::now();
         loop {
@@ -58,7 +59,7 @@ impl<T, E> Pending<T, E> {
         }
     }
 
-    /// Whether the operation has ended, so that waiting would not block.
+    /// Returns whether the operation has completed, so that waiting would not block.
     pub fn is_ready(&self) -> bool {
         matches!(*self.slot.lock(), Stage::Done(_) | Stage::Expired(_))
     }

@@ -4,27 +4,21 @@ use std::time::Duration;
 
 use crate::session::Once;
 
-/// The options of a proposal, for `Replica::propose_with`.
+/// The timeout, term and session of a proposal, for `Replica::propose_with`.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../little-raft/doc/counter.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # use std::time::Duration;
-/// # use little_raft::Replica;
-/// # use little_raft::cluster::MemoryCluster;
 /// # use little_raft::error::ProposeError;
 /// # use little_raft::request::ProposeOptions;
-/// # use little_raft::storage::MemoryStorage;
 /// # let replica = leader()?;
-/// // Not if another leader was elected meanwhile.
-/// let earlier = ProposeOptions::new().in_term(0);
-/// assert!(matches!(replica.propose_with("+", earlier).wait(), Err(ProposeError::OtherTerm { .. })));
+/// let options = ProposeOptions::new().within(Duration::from_secs(30));
+/// assert_eq!(replica.propose_with(1, options).wait()?.response, 1);
 ///
-/// // Not longer than this, whoever is away.
-/// # let alone = Replica::builder(1).members([(1, ""), (2, "")])
-/// #     .storage(MemoryStorage::new()).cluster(MemoryCluster::new().link(1)).start(Counter::default())?;
-/// let soon = ProposeOptions::new().within(Duration::from_millis(10));
-/// assert_eq!(alone.propose_with("+", soon).wait(), Err(ProposeError::NoLeader));
+/// let earlier_term = ProposeOptions::new().in_term(replica.status().term - 1);
+/// let rejected = replica.propose_with(1, earlier_term).wait();
+/// assert!(matches!(rejected, Err(ProposeError::OtherTerm { .. })));
 /// # Ok(())
 /// # }
 /// ```
@@ -41,38 +35,41 @@ pub struct ProposeOptions {
 }
 
 impl ProposeOptions {
-    /// The options of `Replica::propose`.
+    /// Returns the defaults, which `Replica::propose` uses.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Ends the wait after this time at the latest: with [`NoLeader`](crate::error::ProposeError::NoLeader) if no leader
-    /// can have the command, and as [`Unknown`](crate::error::ProposeError::Unknown) if it is on its way or in the log. Without this, the
-    /// builder's `timeout` counts.
+    /// Sets the timeout, instead of `Options::timeout`.
+    ///
+    /// After the timeout, the error is [`NoLeader`](crate::error::ProposeError::NoLeader) if no
+    /// leader can have received the command, and [`Unknown`](crate::error::ProposeError::Unknown)
+    /// otherwise.
     pub fn within(mut self, time: Duration) -> Self {
         self.within = Some(time);
         self
     }
 
-    /// Applies the command once, however often it is tried under this name of a [`Session`](crate::Session).
+    /// Applies the command at most once, however often it is proposed with this key from a
+    /// [`Session`](crate::session::Session).
     pub fn once(mut self, once: Once) -> Self {
         self.once = Some(once);
         self
     }
 
-    /// Appends the command only in this term: while the same leader leads.
+    /// Appends the command only in this term, so that it is rejected after a change of leader.
     pub fn in_term(mut self, term: u64) -> Self {
         self.term = Some(term);
         self
     }
 }
 
-/// An applied command.
+/// The result of an applied command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Committed<R> {
-    /// The state machine's answer.
+    /// The response of the state machine.
     pub response: R,
-    /// The index of its entry in the log. Each replica that has applied up to there has applied the command, so this serves
-    /// `Replica::read_at_least`.
+    /// The log index of the command. Pass it to `Replica::read_at_least` to read this write on
+    /// another replica.
     pub index: u64,
 }

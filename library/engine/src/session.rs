@@ -5,54 +5,30 @@ use std::collections::BTreeSet;
 
 use little_raft_core::codec_struct;
 
-/// A client's side of a session: gives each command a number, and remembers which are open. Most programs need none:
-/// `Replica::propose` applies a command once, also if leaders die. A session is for a command that must
-/// outlive the replica that was asked, or its time limit.
+/// Gives commands unique keys, so that they are applied exactly once despite retries (Raft §8).
 ///
-/// The group keeps the response of every command proposed under a session, so that a command whose outcome was
-/// [unknown](crate::error::ProposeError::Unknown) can be proposed again, on any replica, and is applied once: a retry is
-/// answered with the first attempt's response. The state machine must say how its responses are kept:
-/// [`response_codec`](crate::RawStateMachine::response_codec).
+/// Most applications need no session, because `Replica::propose` already handles leader failover.
+/// Use one to retry after an [unknown](crate::error::ProposeError::Unknown) outcome, possibly on
+/// another replica. The cluster stores the response to the first attempt, and returns it for each
+/// retry. A raw state machine needs a
+/// [`RESPONSE_ENCODING`](crate::raw::RawStateMachine::RESPONSE_ENCODING) for that.
 ///
-/// The group keeps 4,096 sessions, and of each the responses of the newest 1,024 commands, up to 1 MiB in all; beyond
-/// that the session that was used least recently is forgotten, on all replicas at the same index, and who uses it
-/// hears [`SessionExpired`](crate::error::ProposeError::SessionExpired).
+/// The cluster keeps up to 4,096 sessions, 1,024 responses per session and 1 MiB of responses in
+/// total. Beyond that, it evicts the least recently used session, whose commands then fail with
+/// [`SessionExpired`](crate::error::ProposeError::SessionExpired).
 ///
 /// ```
-/// # use std::io::{self, Read};
-/// # use little_raft::{Context, RawStateMachine, Replica};
-/// # use little_raft::cluster::MemoryCluster;
-/// # use little_raft::error::ProposeError;
-/// # use little_raft::raw::ResponseCodec;
-/// # use little_raft::request::ProposeOptions;
-/// # use little_raft::storage::MemoryStorage;
-/// #[derive(Default)]
-/// struct Counter(u64);
-///
-/// impl RawStateMachine for Counter {
-///     type Response = u64;
-///     type Snapshot = Vec<u8>;
-/// #   fn snapshot(&self) -> io::Result<Vec<u8>> { Ok(self.0.to_le_bytes().to_vec()) }
-/// #   fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> { Ok(()) }
-///     fn apply(&mut self, entry: Entry<'_>) -> u64 {
-///         self.0 += entry.command.len() as u64;
-///         self.0
-///     }
-///     fn response_codec() -> Option<ResponseCodec<u64>> {
-///         Some(ResponseCodec::new())
-///     }
-///     // snapshot and restore as ever
-/// }
-///
+/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../little-raft/doc/counter.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let replica = Replica::builder(1).members([(1, "")]).storage(MemoryStorage::new())
-/// #     .cluster(MemoryCluster::new().link(1)).start(Counter::default())?;
+/// # use little_raft::error::ProposeError;
+/// # use little_raft::request::ProposeOptions;
+/// # let replica = leader()?;
 /// let mut session = replica.register_session().wait()?;
 /// let once = session.once();
 /// let total = loop {
-///     match replica.propose_with("+", ProposeOptions::new().once(once)).wait() {
+///     match replica.propose_with(1, ProposeOptions::new().once(once)).wait() {
 ///         Ok(committed) => break committed.response,
-///         // The same name: it can't count twice.
+///         // The retry has the same key, so the command cannot be applied twice.
 ///         Err(ProposeError::Unknown(_) | ProposeError::NoLeader) => {}
 ///         Err(error) => return Err(error.into()),
 ///     }
@@ -79,12 +55,12 @@ impl Session {
         }
     }
 
-    /// Its name: the index at which it was registered, so that no other session of the group ever has it.
+    /// Returns the unique id of the session, which is the log index of its registration.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// A name for a new command. Give it with every attempt at that command, and with no other.
+    /// Returns the key for a new command. Use it for every attempt of that command, and no other.
     pub fn once(&mut self) -> Once {
         let number = self.next;
         self.next += 1;
@@ -102,8 +78,8 @@ impl Session {
         self.open.len()
     }
 
-    /// The outcome of this command is known, and nobody will try it again: the group may forget its response. Nothing
-    /// happens if it is of another session.
+    /// Marks a command as finished, so that the cluster can discard its response. Don't retry the
+    /// command afterwards. A key from another session is ignored.
     pub fn settle(&mut self, once: Once) {
         if once.session == self.id {
             self.open.remove(&once.number);
@@ -111,8 +87,8 @@ impl Session {
     }
 }
 
-/// Names one command of a [`Session`], so that it is applied once. Plain numbers: a client that must not forget across
-/// its own restarts keeps them with the command.
+/// The key of one command in a [`Session`]. Store it with the command if you need to retry after
+/// your own process restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Once {
     /// The session's id.

@@ -1,43 +1,35 @@
-// A group of one replica in memory, for the examples in the documentation.
+// A single replica of a counter in memory, for doctests.
 
-/// Counts the bytes of all commands.
-#[derive(Default)]
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Counter(u64);
 
 impl little_raft::StateMachine for Counter {
+    type Command = u64;
     type Response = u64;
-    type Snapshot = Vec<u8>;
 
-    fn apply(&mut self, entry: little_raft::Entry<'_>) -> u64 {
-        self.0 += entry.command.len() as u64;
+    fn apply(&mut self, add: u64, _: &little_raft::Context) -> u64 {
+        self.0 += add;
         self.0
     }
-    fn snapshot(&self) -> std::io::Result<Vec<u8>> {
-        Ok(self.0.to_le_bytes().to_vec())
-    }
-    fn restore(&mut self, snapshot: &mut dyn std::io::Read) -> std::io::Result<()> {
-        let mut bytes = [0; 8];
-        snapshot.read_exact(&mut bytes)?;
-        self.0 = u64::from_le_bytes(bytes);
-        Ok(())
-    }
+
     fn digest(&self) -> Option<u64> {
         Some(self.0)
     }
 }
 
+#[allow(dead_code)]
 fn builder() -> little_raft::Builder<Counter> {
     little_raft::Replica::builder(1)
         .members([(1, "")])
-        .storage(little_raft::builtin::MemoryStorage::new())
-        .cluster(little_raft::builtin::MemoryCluster::new().link(1))
+        .storage(little_raft::storage::MemoryStorage::new())
+        .cluster(little_raft::cluster::MemoryCluster::new().link(1))
 }
 
-/// One that leads, and says so.
+/// Starts a replica, and waits until it is the leader.
 #[allow(dead_code)]
 fn leader() -> Result<little_raft::Replica<Counter>, Box<dyn std::error::Error>> {
-    let replica = builder().start(Counter::default())?;
-    replica.propose("").wait()?;
-    replica.read_barrier().wait()?;
+    let replica = builder().start(Counter::default)?;
+    replica.propose(0).wait()?;
+    replica.read(|_| ()).wait()?;
     Ok(replica)
 }

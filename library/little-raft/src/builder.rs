@@ -37,13 +37,14 @@ use little_raft_engine::storage::Storage;
 use little_raft_engine::{ApplierConfig, EngineConfig};
 
 impl<M: RawStateMachine> Replica<M> {
-    /// Begins to describe the replica called `id` of a group.
+    /// Returns a builder for the replica with this id, which is unique in its cluster and not 0.
     pub fn builder(id: impl Into<ReplicaId>) -> Builder<M> {
         Builder::new(id.into())
     }
 }
 
-/// Describes a replica before it starts. Only [`members`](Self::members) has no default.
+/// Configures and starts a [`Replica`]. Every setting has a default, except that a replica needs
+/// either [`members`](Self::members) or [`join`](Self::join).
 #[must_use = "nothing runs before `start`"]
 pub struct Builder<M> {
     id: ReplicaId,
@@ -107,9 +108,11 @@ impl<M: RawStateMachine> Builder<M> {
         }
     }
 
-    /// The members the group begins with, this replica among them, and where their peers reach them (not `0.0.0.0`:
-    /// that is for [`listen`](Self::listen)). The same on every replica and at every start, whoever has come or left
-    /// since.
+    /// Sets the id and the address of each initial member, including this replica.
+    ///
+    /// Pass the same list on every initial member and at every start, even after the membership has
+    /// changed. The addresses must be reachable by the other replicas, so use
+    /// [`listen`](Self::listen) to bind to `0.0.0.0`.
     pub fn members<I, A>(mut self, members: impl IntoIterator<Item = (I, A)>) -> Self
     where
         I: Into<ReplicaId>,
@@ -143,12 +146,12 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Where the other replicas reach this one, as `host:port`; default: where the group has recorded it. For the built-in
-    /// cluster only.
+    /// Sets the address at which the other replicas reach this one. Defaults to its address in the
+    /// membership, and is required with [`join`](Self::join).
     ///
-    /// A replica may come back at another address. The others use it as soon as the replica answers there. The group records it
-    /// once the replica has not answered at the old one for ten election timeouts. The list given to
-    /// [`members`](Self::members) stays as it was.
+    /// With the built-in transport, a replica may restart at a new `host:port`. The others use it
+    /// as soon as the replica responds there, and record it once the old address has been
+    /// unreachable for ten election timeouts. Leave [`members`](Self::members) unchanged.
     pub fn address(mut self, address: impl Into<String>) -> Self {
         self.address = Some(address.into());
         self
@@ -168,27 +171,44 @@ impl<M: RawStateMachine> Builder<M> {
         self.members(members)
     }
 
-    /// Keeps the log and the snapshots in this directory; default: `little-raft-<id>`. For the built-in storage only.
+    /// Sets the directory for the log, the snapshots and the state of a durable state machine.
+    /// Defaults to `little-raft-<id>` in the working directory.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(dir.into());
         self
     }
 
-    /// Listens on this address, if it is not the member's own. A second call adds another one. For the built-in cluster only.
+    /// Binds the built-in transport to `address`, such as `0.0.0.0:7001`, instead of the replica's
+    /// own address. Call it repeatedly to listen on several addresses.
     pub fn listen(mut self, address: impl Into<String>) -> Self {
         self.listen.push(address.into());
         self
     }
 
-    /// Encrypts what replicas say to each other, and accepts only those with the right certificate. The same on every replica.
-    /// For the built-in cluster only. [`Tls`] needs the feature `tls`; `library/examples/tls.rs` shows how to use it.
+    /// Enables mutual TLS on the built-in transport. Either all replicas use TLS or none do.
+    ///
+    /// ```no_run
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use little_raft::Replica;
+    /// # let members = [(1, "10.0.0.1:7001")];
+    /// use little_raft::config::Tls;
+    ///
+    /// let replica = Replica::builder(1)
+    ///     .members(members)
+    ///     .tls(Tls::from_files("replica.pem", "replica.key", "ca.pem"))
+    ///     .start(Counter::default)?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[cfg(feature = "tls")]
     pub fn tls(mut self, certificates: Tls) -> Self {
         self.tls = Some(certificates);
         self
     }
 
-    /// Heartbeat and election timeouts. The same on every replica.
+    /// Sets the heartbeat interval and the election timeout, which default to 50 ms and 400 ms. Use
+    /// the same values on all replicas. [`Replica::set_timing`] overrides them.
     pub fn timing(mut self, timing: Timing) -> Self {
         self.timing = timing;
         self
@@ -230,31 +250,26 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Tells `listener` what the replica does, with the causes: see [`Event`]. The log has these events too, but for those that
-    /// happen all the time.
+    /// Calls `listener` for each [`Event`], for example to export metrics. All but the most frequent
+    /// events are also logged.
     ///
-    /// It is called on the replica's own threads, also on several at once. So it must return soon, and must not panic: a panic
-    /// stops the replica.
+    /// The listener runs on the replica's own threads, possibly concurrently, so it must be quick.
+    /// A panic in it stops the replica.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use little_raft::event::{Event, Stage};
+    /// use little_raft::status::Event;
     /// # let builder = builder();
-    /// # let (tell, told) = std::sync::mpsc::channel();
     ///
     /// let replica = builder
-    ///     .observer(move |event| match event {
-    ///         Event::Raft(news) => println!("{news:?}"), // why an election began, who leads, ...
-    ///         Event::Stage(Stage::Flushed, time) => {
-    ///             println!("the disk took {time:?}");
-    /// #             let _ = tell.send(());
-    ///         }
+    ///     .observer(|event| match event {
+    ///         Event::Raft(event) => println!("{event:?}"),
+    ///         Event::Stage(stage, latency) => println!("{stage:?} after {latency:?}"),
     ///         _ => {}
     ///     })
-    ///     .start(Counter::default())?;
-    /// replica.propose("+1").wait()?;
-    /// # told.recv()?;
+    ///     .start(Counter::default)?;
+    /// # replica.propose(1).wait()?;
     /// # Ok(())
     /// # }
     /// ```

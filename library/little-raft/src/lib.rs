@@ -1,58 +1,76 @@
-//! Replicate a state machine with Raft: small enough to read, right under every fault, close to the machine's limit.
+//! Replicate a state machine across hosts with the Raft consensus algorithm.
 //!
-//! Bring a [`StateMachine`], start a [`Replica`] of it in each of three processes, and propose commands to any of
-//! them:
+//! Implement [`StateMachine`] for your data, start a [`Replica`] in each of three processes, and
+//! send commands to any of them. Besides `littleraft`, you need `serde` with the feature `derive`.
 //!
 //! ```no_run
-//! use std::io::{self, Read};
+//! use little_raft::{Context, Replica, StateMachine};
+//! use serde::{Deserialize, Serialize};
 //!
-//! use little_raft::{Context, RawStateMachine, Replica};
-//!
-//! #[derive(Default)]
+//! #[derive(Clone, Default, Serialize, Deserialize)]
 //! struct Counter(u64);
 //!
-//! impl RawStateMachine for Counter {
+//! impl StateMachine for Counter {
+//!     type Command = u64;
 //!     type Response = u64;
-//!     type Snapshot = Vec<u8>;
 //!
-//!     fn apply(&mut self, entry: Entry<'_>) -> u64 {
-//!         self.0 += entry.command.len() as u64;
+//!     fn apply(&mut self, add: u64, _: &Context) -> u64 {
+//!         self.0 += add;
 //!         self.0
-//!     }
-//!     fn snapshot(&self) -> io::Result<Vec<u8>> {
-//!         Ok(self.0.to_le_bytes().to_vec())
-//!     }
-//!     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-//!         let mut bytes = [0; 8];
-//!         snapshot.read_exact(&mut bytes)?;
-//!         self.0 = u64::from_le_bytes(bytes);
-//!         Ok(())
 //!     }
 //! }
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! // The other two processes differ only in their ids.
 //! let replica = Replica::builder(1)
 //!     .members([(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")])
-//!     .start(Counter::default())?;
-//! let total = replica.propose("+1").wait()?; // or .await
-//! let value = replica.read(|counter| counter.0).wait()?; // linearizable, on any replica
-//! # let _ = (total, value);
+//!     .data_dir("data")
+//!     .start(Counter::default)?;
+//! let total = replica.propose(1).wait()?; // or `.await`
+//! let value = replica.read(|counter| counter.0).wait()?; // linearizable
+//! assert!(value >= total);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! An acknowledged command is flushed to disk on a majority of the replicas. A [`Cluster`] carries messages (TCP is
-//! built in) and a [`Storage`] remembers (a write-ahead log is built in); both are small traits.
+//! A command is synced to disk on a majority of the replicas before it is acknowledged, and it is
+//! applied exactly once, even across a failover. The library takes snapshots, compacts the log,
+//! and repairs a replica whose data is lost or corrupted.
 //!
-//! A replica logs what it does through `tracing`. Install a subscriber first: then you also see why replicas don't find each
-//! other. [`Builder::observer`] gives a program most of the same events.
+//! No async runtime is required. Operations return a [`Pending`], which is a future for any
+//! executor and has a blocking [`wait`](Pending::wait). Replicas log through `tracing`, so install
+//! a subscriber to see elections and connection errors.
 //!
-//! The library needs no async runtime: every operation gives a [`Pending`], which is a future for any executor, and which a
-//! thread can [`wait`](Pending::wait) for.
+//! # Common tasks
 //!
-//! To read the source, follow a command: [`Replica::propose`] (`replica.rs`) puts it into the inbox of the thread that runs
-//! the replica (`runtime/raft_thread.rs`); that thread steps the algorithm and those who wait for it (`engine/engine.rs`); the
-//! log's thread makes it durable (`engine/log_writer.rs`); and the applier answers it (`engine/applier.rs`).
+//! | Task | API |
+//! |---|---|
+//! | Run a task only on the leader | [`Replica::leadership`] |
+//! | Follow the committed commands | [`Replica::subscribe`] |
+//! | Set a timer | [`StateMachine::wake_at`] |
+//! | Upgrade without downtime | [`StateMachine::VERSION`], [`StateMachine::min_version`] |
+//! | Retry after an unknown outcome | [`request::Session`] |
+//! | Add or remove a replica | [`Builder::join`], [`Replica::change_members`] |
+//! | Send requests from outside the cluster | [`Client`] |
+//! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
+//! | Test a state machine | [`testing`] |
+//! | Use a custom encoding, or keep the state on disk | [`raw`] |
+//! | Replace TCP or the write-ahead log | [`Cluster`], [`storage::Storage`] |
+//!
+//! The tutorial in the repository, `docs/guide/service.md`, builds an HTTP service that uses the
+//! first four.
+//!
+//! # Cargo features
+//!
+//! - `wal` (default): the built-in write-ahead log.
+//! - `net` (default): the built-in TCP transport.
+//! - `tls`: mutual TLS for that transport.
+//! - `recorder`: the flight recorder, which explains elections after the fact.
+//!
+//! # Related crates
+//!
+//! `littleraft-tools` has the offline tools, such as quorum-loss recovery. `littleraft-archive`
+//! adds point-in-time recovery, and `littleraft-sim` tests a state machine under simulated faults.
 
 pub mod cluster;
 pub mod config;

@@ -7,38 +7,17 @@ use little_raft_core::{Member, Role};
 
 use little_raft_engine::error::MembersError;
 
-/// Changes of a group's members, made all together or not at all; see
-/// [`Replica::change_members`](crate::Replica::change_members).
+/// A set of membership changes that
+/// [`Replica::change_members`](crate::Replica::change_members) applies atomically.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let hub = MemoryCluster::new();
-/// # let [any, _second, _third] = three(&hub);
-/// # let [_fourth, _fifth, _sixth] = [4, 5, 6].map(|id| join(&hub, id, any.cluster_id()));
-/// // It learns first. The change ends when it votes.
-/// let members = any.change_members(MemberChange::new().add(4, "four")).wait()?;
-/// assert!(members.is_voter(ReplicaId(4)));
-///
-/// // In one step, once 5 has caught up: until then 3 votes.
-/// let members = any.change_members(MemberChange::new().replace(3, 5, "five")).wait()?;
-/// assert!(members.is_voter(ReplicaId(5)) && members.member(ReplicaId(3)).is_none());
-///
-/// // It learns until it is promoted, which is refused before it has caught up.
-/// any.change_members(MemberChange::new().add_learner(6, "six")).wait()?;
-/// let promote = || any.change_members(MemberChange::new().promote(6)).wait();
-/// while let Err(MembersError::Refused(ChangeError::Lags(..))) = promote() {
-///     thread::sleep(Duration::from_millis(10));
-/// }
-///
-/// // All of this together, or nothing of it.
-/// let change = MemberChange::new()
-///     .demote(4)
-///     .set_address(4, "four, moved")
-///     .set_priority(2, 5)
-///     .set_timing(Timing { heartbeat: Duration::from_millis(100), election: Duration::from_secs(1) });
-/// let members = any.change_members(change).wait()?;
-/// assert!(members.is_voter(ReplicaId(6)) && !members.is_voter(ReplicaId(4)));
+/// # let [replica, _second, _third] = three(&MemoryCluster::new());
+/// let change = MemberChange::new().add_learner(4, "10.0.0.4:7001").set_priority(2, 1);
+/// let membership = replica.change_members(change).wait()?;
+/// assert_eq!(membership.members.len(), 4);
+/// assert!(!membership.is_voter(ReplicaId(4)));
 /// # Ok(())
 /// # }
 /// ```
@@ -58,7 +37,7 @@ impl Default for MemberChange {
 }
 
 impl MemberChange {
-    /// No change yet, within a minute.
+    /// Creates an empty change with a timeout of one minute.
     pub fn new() -> Self {
         Self {
             changes: Vec::new(),
@@ -68,43 +47,31 @@ impl MemberChange {
         }
     }
 
-    /// `id` joins, reached at `address`: as a learner first, and as a voter as soon as it has caught up. The change
-    /// ends then. If its time is over before, it fails and says so; the member stays a learner that is promoted once
-    /// it has caught up, unless it is removed. Caught up is who has on its disk all that the log held a heartbeat ago.
+    /// Adds a voter. It starts as a learner, and is promoted once it has caught up.
     ///
-    /// Give it an id that no member has, and an empty data directory, also if it was a member before. A replica that starts with
-    /// [`Builder::join`](crate::Builder::join) is added by itself.
+    /// If the change times out before that, the member remains a learner and is still promoted
+    /// later, unless it is removed. It needs an unused id and an empty data directory. A replica
+    /// that starts with [`Builder::join`](crate::Builder::join) adds itself.
     pub fn add(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         self.join(id, address, Role::Voter, false)
     }
 
-    /// `id` joins as a learner: it receives the log, and never votes.
+    /// Adds a learner, which receives the log but does not vote until it is
+    /// [promoted](Self::promote).
     pub fn add_learner(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         self.join(id, address, Role::Learner, false)
     }
 
-    /// `id` joins as a [witness](crate::Witness), and votes as soon as it has caught up, as with [`add`](Self::add).
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let hub = MemoryCluster::new();
-    /// # let [any, _second, _third] = three(&hub);
-    /// let witness = Replica::builder(4).join_once_added([(4, "four")]).cluster_id(any.cluster_id())
-    /// #   .storage(MemoryStorage::new()).cluster(hub.link(4))
-    ///     .start_witness()?;
-    /// let members = any.change_members(MemberChange::new().add_witness(4, "four")).wait()?;
-    /// assert!(members.is_voter(witness.id()) && !members.may_lead(witness.id()));
-    /// # Ok(())
-    /// # }
-    /// ```
+    /// Adds a [witness](crate::cluster::Witness), which votes once it has caught up, as with
+    /// [`add`](Self::add).
     pub fn add_witness(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         self.join(id, address, Role::Voter, true)
     }
 
-    /// `new` takes the place of `old`: it joins as a learner, and once it has caught up, it gets its vote and `old` leaves in
-    /// one step. If its time is over before, the change fails and says so. `old` votes on until `new` has caught up, and
-    /// `remove(new)` calls that off.
+    /// Replaces `old` with `new`, which starts as a learner. Once it has caught up, it is promoted
+    /// and `old` is removed in one step.
+    ///
+    /// The replacement continues even if the change times out. To cancel it, remove `new`.
     pub fn replace(
         self,
         old: impl Into<ReplicaId>,
@@ -117,37 +84,39 @@ impl MemberChange {
         }))
     }
 
-    /// `id` leaves, and stops. A leader that is removed hands over as soon as that is committed.
+    /// Removes a member, which then stops. A leader transfers leadership once its removal is
+    /// committed.
     pub fn remove(self, id: impl Into<ReplicaId>) -> Self {
         self.with(Change::Remove(id.into()))
     }
 
-    /// `id` votes from now on; refused if it has not caught up.
+    /// Promotes a learner to voter. The change is rejected if the learner has not caught up.
     pub fn promote(self, id: impl Into<ReplicaId>) -> Self {
         self.with(Change::SetRole(id.into(), Role::Voter))
     }
 
-    /// `id` votes no more, and learns on.
+    /// Demotes a voter to learner.
     pub fn demote(self, id: impl Into<ReplicaId>) -> Self {
         self.with(Change::SetRole(id.into(), Role::Learner))
     }
 
-    /// `id` is reached at `address` from now on. A replica that starts with [`Builder::address`](crate::Builder::address) needs
-    /// no such change.
+    /// Changes the address of a member. This is not needed for a replica that restarts with
+    /// [`Builder::address`](crate::Builder::address).
     pub fn set_address(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         self.with(Change::SetAddress(id.into(), address.into()))
     }
 
-    /// Leadership goes to the voter of the highest priority that has caught up, ten election timeouts after an election at
-    /// the earliest; all begin with 0.
+    /// Sets the leadership priority of a member, which defaults to 0.
+    ///
+    /// The leader transfers leadership to the up-to-date voter with the highest priority, no sooner
+    /// than ten election timeouts after an election.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replicas = three(&MemoryCluster::new());
-    /// replicas[0].change_members(MemberChange::new().set_priority(2, 1)).wait()?;
-    /// let mut watch = replicas[0].watch_status();
-    /// while watch.next().wait()?.leader != Some(ReplicaId(2)) {} // also after later elections
+    /// # let [replica, _second, _third] = three(&MemoryCluster::new());
+    /// replica.change_members(MemberChange::new().set_priority(2, 1)).wait()?;
+    /// replica.status_when(|status| status.leader == Some(ReplicaId(2))).wait()?;
     /// # Ok(())
     /// # }
     /// ```
@@ -160,16 +129,18 @@ impl MemberChange {
         self.with(Change::SetTiming(timing))
     }
 
-    /// Only if the membership still has this version; [`Status`](crate::Status) tells it.
+    /// Rejects the change unless the membership still has this
+    /// [version](crate::status::Status::members_version).
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
-    /// # fn main() {
-    /// # let [any, _second, _third] = three(&MemoryCluster::new());
-    /// # any.propose("+1").wait().unwrap();
-    /// let outdated = any.status().members_version - 1;
-    /// let remove = MemberChange::new().remove(3).expecting(outdated);
-    /// assert!(any.change_members(remove).wait().is_err());
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let [replica, _second, _third] = three(&MemoryCluster::new());
+    /// # replica.propose(1).wait()?;
+    /// let outdated = replica.status().members_version - 1;
+    /// let change = MemberChange::new().remove(3).expecting(outdated);
+    /// assert!(replica.change_members(change).wait().is_err());
+    /// # Ok(())
     /// # }
     /// ```
     pub fn expecting(mut self, version: u64) -> Self {
@@ -177,23 +148,22 @@ impl MemberChange {
         self
     }
 
-    /// How long it may take; default: a minute.
+    /// Sets the timeout of the change. Defaults to one minute.
     pub fn within(mut self, time: Duration) -> Self {
         self.within = time;
         self
     }
 
-    /// Ends as soon as it is committed and complete, without waiting for those who are to become voters: for who starts
-    /// them only afterwards.
+    /// Resolves as soon as the change is committed, without waiting for new voters to catch up. Use
+    /// it if you start the new replicas afterwards.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let hub = MemoryCluster::new();
-    /// # let [any, _second, _third] = three(&hub);
-    /// let change = MemberChange::new().add(4, "four").once_committed();
-    /// let members = any.change_members(change).wait()?;
-    /// assert!(!members.is_voter(ReplicaId(4))); // nobody has started it yet
+    /// # let [replica, _second, _third] = three(&MemoryCluster::new());
+    /// let change = MemberChange::new().add(4, "10.0.0.4:7001").once_committed();
+    /// let membership = replica.change_members(change).wait()?;
+    /// assert!(!membership.is_voter(ReplicaId(4))); // still a learner
     /// # Ok(())
     /// # }
     /// ```

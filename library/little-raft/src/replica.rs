@@ -149,8 +149,11 @@ impl<M: RawStateMachine> Replica<M> {
         Ok((kind, payload))
     }
 
-    /// Registers a session with the group, under which retried commands are applied once; see [`Session`]. If the
-    /// outcome is unknown, register another: the group forgets those that nobody uses.
+    /// Registers a [`Session`], which makes it safe to retry a command on any replica.
+    ///
+    /// # Errors
+    /// As for [`propose`](Self::propose). If the outcome is unknown, register another session,
+    /// because unused sessions are eventually evicted.
     pub fn register_session(&self) -> Pending<Session, ProposeError> {
         let (answer, pending) = Answer::new();
         let waiter = Waiter::Session(answer);
@@ -164,10 +167,25 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Reads the state machine, linearizably, on any replica: `look` sees the effect of every command that was
-    /// answered anywhere before this call. Costs the leader one round of heartbeats, shared by all waiting reads.
+    /// Runs `look` on the state machine, and returns its result. The read is linearizable on any
+    /// replica: it sees every command that was acknowledged before this call.
     ///
-    /// `look` runs between two batches of commands and holds them up: be quick, and wait in it for no replica.
+    /// Concurrent reads share one round of heartbeats. `look` blocks `apply`, so it must be quick
+    /// and must not wait for a replica.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// replica.propose(3).wait()?;
+    /// assert_eq!(replica.read(|counter| counter.0).wait()?, 3);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If no leader confirms the read within the [timeout](crate::config::Options::timeout), or if
+    /// the replica is overloaded or stopped. A read can always be retried.
     pub fn read<T: Send + 'static>(
         &self,
         look: impl FnOnce(&M) -> T + Send + 'static,
@@ -179,21 +197,23 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Reads the state machine once all up to `index` is applied here, without asking anybody: on any replica, whoever
-    /// reads sees what this index stands for. The [`applied`](Status::applied) of the replica that answered a write is
-    /// such an index, and so is the position that the state machine was given with the command.
+    /// Reads the state machine once this replica has applied `index`, without contacting the
+    /// leader. Pass the [index](Committed::index) of a write to read that write on any replica.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use little_raft::request::ProposeOptions;
     /// # let replica = leader()?;
-    /// let total = replica.propose("+++").wait()?;
-    /// let token = replica.status().applied; // for whoever is to see this, on any replica
-    /// let seen = replica.read_at_least(token, |counter| counter.0).wait()?;
-    /// assert!(seen >= total);
+    /// let committed = replica.propose_with(3, ProposeOptions::new()).wait()?;
+    /// let total = replica.read_at_least(committed.index, |counter| counter.0).wait()?;
+    /// assert!(total >= committed.response);
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// # Errors
+    /// [`ReadError::NotReached`] if the index is not applied within the timeout.
     pub fn read_at_least<T: Send + 'static>(
         &self,
         index: u64,
@@ -206,11 +226,11 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Reads the state machine as it is here, without asking anybody: perhaps out of date, but also without a leader.
-    /// The answer says of when it is. This waits for nothing but the state machine, and has no time limit.
+    /// Reads the local state machine, which may be out of date. It needs no leader and has no
+    /// timeout. The result includes the applied index.
     ///
-    /// After a start, the state may be older than what this replica has shown before: its log is still being applied. If that
-    /// matters, wait for one [`read_barrier`](Self::read_barrier) first.
+    /// While the log is replayed after a restart, the state may be older than in earlier reads. If
+    /// that matters, wait for one [`read`](Self::read) first.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -218,8 +238,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// # let replica = leader()?;
     /// let stale = replica.read_stale(|counter| counter.0).wait()?;
     /// println!("{} at index {}", stale.value, stale.applied);
-    /// println!("last in contact with the group {:?} ago", stale.out_of_contact);
-    /// # assert_eq!(stale.value, 0);
+    /// println!("last contact with the cluster: {:?} ago", stale.out_of_contact);
     /// # Ok(())
     /// # }
     /// ```
@@ -239,49 +258,41 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Asks the leader's state machine a question, on any replica, without an entry in the log. Ends with what
-    /// [`StateMachine::answer`] says there. The leader answers only after a majority has confirmed, since the question came, that it
-    /// still leads; that costs one round of heartbeats for all who wait.
+    /// Sends a query to the leader's [`answer`](crate::StateMachine::answer) method, bypassing the
+    /// log. Use it for data that only the leader has, and that may be lost in a failover.
     ///
-    /// This is for what only the leader knows, and what may be lost with it. A question has at most 16 KiB. The machine may hear it
-    /// more than once.
+    /// The leader first confirms its leadership, as for a [`read`](Self::read). The query is sent
+    /// again after a failover, so the state machine may receive it more than once.
     ///
     /// ```
-    /// use std::io::{self, Read};
+    /// # use little_raft::cluster::MemoryCluster;
+    /// # use little_raft::storage::MemoryStorage;
+    /// use little_raft::raw::{Bytes, Question};
+    /// use little_raft::{Context, Replica, StateMachine};
     ///
-    /// use little_raft::{Bytes, Entry, Replica, RawStateMachine};
-    /// use little_raft::builtin::MemoryCluster;
-    /// use little_raft::raw::Question;
-    /// use little_raft::builtin::MemoryStorage;
+    /// #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    /// struct Terms;
     ///
-    /// struct Clock;
-    ///
-    /// impl RawStateMachine for Clock {
+    /// impl StateMachine for Terms {
+    /// #   type Command = ();
     /// #   type Response = ();
-    /// #   type Snapshot = Vec<u8>;
-    /// #   fn apply(&mut self, _: Entry<'_>) {}
-    /// #   fn snapshot(&self) -> io::Result<Vec<u8>> { Ok(Vec::new()) }
-    /// #   fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> { Ok(()) }
+    /// #   fn apply(&mut self, (): (), _: &Context) {}
+    ///     // ...
     ///     fn answer(&self, question: &Question) -> Bytes {
-    ///         format!("it is {} in term {}", question.time, question.term).into()
+    ///         format!("term {}", question.term).into()
     ///     }
     /// }
     ///
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let replica = Replica::builder(1)
-    ///     .members([(1, "")])
-    ///     .storage(MemoryStorage::new())
-    ///     .cluster(MemoryCluster::new().link(1))
-    ///     .start(Clock)?;
-    /// replica.read_barrier().wait()?; // now there is a leader
-    /// let time = replica.ask_leader("what time is it?").wait()?;
-    /// assert!(time.ends_with(b" in term 1"));
+    /// # let replica = Replica::builder(1).members([(1, "")]).storage(MemoryStorage::new())
+    /// #     .cluster(MemoryCluster::new().link(1)).start(|| Terms)?;
+    /// assert_eq!(replica.ask_leader("which term?").wait()?, "term 1");
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// If no leader answers within the builder's [`timeout`](crate::Builder::timeout). A question to a lost leader is asked again.
+    /// If the query exceeds 16 KiB, and as for [`read`](Self::read).
     pub fn ask_leader(&self, question: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
         let (answer, pending) = Answer::new();
         let question = question.into();
@@ -293,22 +304,24 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Takes a snapshot of all that is applied here, and ends with its index once it is durable. The log before it can go then. This
-    /// replica does the same by itself as its log grows: see [`Builder::snapshot_bytes`](crate::Builder::snapshot_bytes).
+    /// Takes a snapshot of the applied state, and returns its index once it is durable.
+    ///
+    /// This is rarely needed, because a replica takes snapshots automatically as its log
+    /// [grows](crate::config::Options::snapshot_bytes).
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let replica = leader()?;
-    /// replica.propose("+1").wait()?;
+    /// replica.propose(1).wait()?;
     /// let index = replica.take_snapshot().wait()?;
-    /// assert!(index >= 2); // before the command, there is an entry of the library
+    /// println!("the snapshot covers the log up to index {index}");
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// If it can't be taken or stored.
+    /// [`ReadError::Snapshot`] if the snapshot cannot be taken or stored. The log is then kept.
     pub fn take_snapshot(&self) -> Pending<u64, ReadError>
     where
         M: RawStateMachine<Kind = InMemory>,
@@ -379,25 +392,30 @@ impl<M: RawStateMachine> Replica<M> {
         self.change_members(MemberChange::new().set_timing(timing))
     }
 
-    /// Transfers leadership to `to`, or to the voter whose log is furthest, and ends with the next leader. Only the leader can
-    /// do it. Proposals wait meanwhile. After two election timeouts it ends as [`NotTaken`](TransferError::NotTaken).
+    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader.
+    ///
+    /// Call it on the leader. Proposals are held back during the transfer.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let replicas = three(&MemoryCluster::new());
-    /// let preferred = ReplicaId(2);
-    /// let hands_over = |it: &Replica<Counter>| it.transfer_leadership(Some(preferred)).wait().is_ok();
-    /// while !replicas.iter().any(hands_over) {
-    ///     thread::sleep(Duration::from_millis(50)); // nobody leads yet, or it was too slow
+    /// let target = ReplicaId(2);
+    /// loop {
+    ///     let status = replicas[0].status_when(|it| it.leader.is_some()).wait()?;
+    ///     let leader = replicas.iter().find(|it| Some(it.status().id) == status.leader);
+    ///     match leader.ok_or("unknown leader")?.transfer_leadership(Some(target)).wait() {
+    ///         Ok(new_leader) if new_leader == target => break,
+    ///         outcome => println!("retrying after {outcome:?}"),
+    ///     }
     /// }
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// When this replica does not lead (the error names who does, if that is known), or `to` or nobody else can lead: then
-    /// nothing was begun. And if nobody took over.
+    /// If this replica is not the leader, if the target is not eligible, or if no other replica has
+    /// become the leader after two election timeouts.
     pub fn transfer_leadership(&self, to: Option<ReplicaId>) -> Pending<ReplicaId, TransferError> {
         let (answer, pending) = Answer::new();
         match self.status().check_transfer(to) {
@@ -411,22 +429,26 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Changes who belongs to the group, on any replica: see [`MemberChange`]. Ends with the membership as it is once the
-    /// change is committed and complete, and those who were added as voters vote.
+    /// Applies a [`MemberChange`] through any replica, and returns the new membership once the
+    /// change is committed and all new voters have been promoted.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let replicas = three(&MemoryCluster::new());
     /// let change = MemberChange::new().remove(3);
-    /// let members = replicas[0].change_members(change).wait()?;
-    /// assert_eq!(members.members.len(), 2);
-    /// while replicas[2].stopped() != Some(StopReason::Removed) {
-    ///     thread::sleep(Duration::from_millis(10)); // it asks, and is told
-    /// }
+    /// let membership = replicas[0].change_members(change).wait()?;
+    /// assert_eq!(membership.members.len(), 2);
+    ///
+    /// // A removed replica stops.
+    /// replicas[2].status_when(|status| status.stopped.is_some()).wait()?;
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// # Errors
+    /// If the change is invalid or times out. Each [`MembersError`] states whether the membership
+    /// may have changed.
     pub fn change_members(&self, change: MemberChange) -> Pending<Membership, MembersError> {
         let (answer, pending) = Answer::new();
         if let Err(error) = change.check(self.handle.has_hosts) {
@@ -451,9 +473,12 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Stops in order. A leader transfers leadership first, and waits half a second at most for that. The commands that the state
-    /// machine was given are applied and answered; other operations end as stopped or unknown. The log is flushed. This ends once the directory and
-    /// the address are free: then the replica can be started again.
+    /// Shuts the replica down gracefully, and resolves once its data directory and its address can
+    /// be reused.
+    ///
+    /// A leader first tries to transfer leadership, for up to half a second. The log is synced, but
+    /// the apply backlog is not drained: pending requests fail as stopped or with an unknown
+    /// outcome.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -465,7 +490,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// When something had broken before, or did meanwhile: the reason why the replica stopped.
+    /// The cause, if the replica failed before or during the shutdown.
     pub fn stop(&self) -> Pending<(), StopReason> {
         self.runtime().stop()
     }

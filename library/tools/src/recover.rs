@@ -128,21 +128,21 @@ pub fn inspect_group(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
 /// # let hub = MemoryCluster::new();
 /// # let start = |id: u64| {
 /// #     let replica = Replica::builder(id).members([(1, "one"), (2, "two"), (3, "three")]);
-/// #     replica.data_dir(base.join(id.to_string())).cluster(hub.link(id)).start(Counter::default())
+/// #     replica.data_dir(base.join(id.to_string())).cluster(hub.link(id)).start(Counter::default)
 /// # };
 /// # let replicas = [start(1)?, start(2)?, start(3)?];
-/// # replicas[1].propose("+++").wait()?;
+/// # replicas[1].propose(3).wait()?;
 /// # for replica in replicas { replica.stop().wait()?; }
-/// // The machines of replicas 1 and 3 are gone for good; replica 2 is stopped, and has its data in `dir`.
-/// use little_raft::recovery::{Recovery, inspect_group, recover_group};
+/// // Replicas 1 and 3 are permanently lost. Replica 2 is stopped, and its data is in `dir`.
+/// use little_raft_tools::recover::{Recovery, inspect_group, recover_group};
 ///
 /// let survivor = inspect_group(&dir)?;
-/// println!("it has all up to {}; of several survivors, take the greatest", survivor.last);
+/// println!("its log ends at {}", survivor.last);
 /// let recovered = recover_group(&dir, &Recovery::accept_data_loss())?;
-/// println!("its cluster is {:016x} now", recovered.cluster);
+/// println!("its new cluster is {:016x}", recovered.cluster);
 ///
-/// let replica = start(2)?; // as before; it leads alone, until others are added
-/// assert_eq!(replica.propose("+").wait()?, 4);
+/// let replica = start(2)?; // with its original settings
+/// assert_eq!(replica.propose(1).wait()?, 4);
 /// # replica.stop().wait()?;
 /// # std::fs::remove_dir_all(&base)?;
 /// # Ok(())

@@ -172,9 +172,9 @@ fn hard_state(committed: Position) -> HardState {
 /// from another one.
 ///
 /// ```
-/// use little_raft::recovery::{Restoration, restore_group};
+/// use little_raft_tools::restore::{Restoration, restore_group};
 ///
-/// # fn main() -> Result<(), little_raft::error::RecoverError> {
+/// # fn main() -> Result<(), little_raft_tools::RecoverError> {
 /// # let dir = std::env::temp_dir().join(format!("little-raft-restored-{}", std::process::id()));
 /// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
 /// let restoration = Restoration::new(1, members, "9f86d081"); // the backup's checksum

@@ -6,7 +6,7 @@
 //! ```no_run
 //! use std::path::PathBuf;
 //!
-//! use little_raft::record;
+//! use little_raft_tools::record;
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! for timed in record::timeline(&["data-1", "data-2", "data-3"].map(PathBuf::from))? {

@@ -154,61 +154,46 @@ impl std::error::Error for Failed {}
 /// that repeats this run alone in the same test, and prints each event.
 ///
 /// ```
-/// # use std::io::{self, Read};
-/// # use little_raft::Context;
-/// # use little_raft::raw::RawStateMachine;
-/// #[derive(Default)]
+/// # use little_raft::raw::Encoding;
+/// # use little_raft::{Context, StateMachine};
+/// #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 /// struct Counter(u64);
 ///
-/// impl RawStateMachine for Counter {
+/// impl StateMachine for Counter {
+///     type Command = u64;
 ///     type Response = u64;
-///     type Snapshot = Vec<u8>;
-///     fn apply(&mut self, entry: Entry<'_>) -> u64 {
-///         self.0 += u64::from(entry.command[0]);
+///
+///     fn apply(&mut self, add: u64, _: &Context) -> u64 {
+///         self.0 += add;
 ///         self.0
-///     }
-///     fn snapshot(&self) -> io::Result<Vec<u8>> {
-///         Ok(self.0.to_le_bytes().to_vec())
-///     }
-///     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-///         let mut bytes = [0; 8];
-///         snapshot.read_exact(&mut bytes)?;
-///         self.0 = u64::from_le_bytes(bytes);
-///         Ok(())
 ///     }
 /// }
 ///
-/// let add = |chance: &mut little_raft_sim::Chance<'_>| vec![chance.below(10) as u8];
-/// little_raft_sim::simulate(Counter::default, add, 1..=3).expect("it is a good machine");
+/// let encode = |add: u64| (Encoding::MESSAGE_PACK.encode)(&add).unwrap().to_vec();
+/// little_raft_sim::simulate(Counter::default, |chance| encode(chance.below(10)), 1..=3).unwrap();
 /// ```
 ///
 /// An invariant of your own is an assertion in `apply`. This state machine is not deterministic:
 ///
 /// ```
-/// # use std::io::{self, Read};
 /// # use std::time::SystemTime;
-/// # use little_raft::Context;
-/// # use little_raft::raw::RawStateMachine;
-/// #[derive(Default)]
+/// # use little_raft::raw::Encoding;
+/// # use little_raft::{Context, StateMachine};
+/// #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 /// struct Newest(Option<SystemTime>);
 ///
-/// impl RawStateMachine for Newest {
+/// impl StateMachine for Newest {
+///     type Command = ();
 ///     type Response = Option<SystemTime>;
-/// #    type Snapshot = Vec<u8>;
-///     fn apply(&mut self, _: Entry<'_>) -> Option<SystemTime> {
-///         self.0.replace(SystemTime::now()) // `entry.time()` would be right
+///
+///     fn apply(&mut self, (): (), _: &Context) -> Option<SystemTime> {
+///         self.0.replace(SystemTime::now()) // should be `context.time`
 ///     }
-/// #    fn snapshot(&self) -> io::Result<Vec<u8>> {
-/// #        Ok(Vec::new())
-/// #    }
-/// #    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
-/// #        Ok(())
-/// #    }
-///     // ...
 /// }
 ///
-/// let failed = little_raft_sim::simulate(Newest::default, |_| Vec::new(), 1..=200);
-/// let failed = failed.expect_err("each replica has a clock of its own");
+/// let command = (Encoding::MESSAGE_PACK.encode)(&()).unwrap();
+/// let failed = little_raft_sim::simulate(Newest::default, |_| command.to_vec(), 1..=200);
+/// let failed = failed.expect_err("each replica has its own clock");
 /// assert!(failed.to_string().contains("not deterministic"));
 /// ```
 pub fn simulate<M: RawStateMachine<Response: Debug>>(

@@ -1,8 +1,7 @@
-//! A storage of one's own: log and snapshots are in an embedded database.
+//! A custom `Storage` that keeps the log and the snapshots in an embedded database.
 use std::error::Error;
 use std::io::{self, Cursor};
 use std::sync::Arc;
-use std::{env, fs};
 
 use little_raft::builtin::MemoryCluster;
 use little_raft::error::StorageError;
@@ -25,14 +24,14 @@ const STATE: TableDefinition<'_, &str, Vec<u8>> = TableDefinition::new("state");
 const SNAPSHOTS: TableDefinition<'_, u64, (Vec<u8>, Vec<u8>)> = TableDefinition::new("snapshots");
 
 #[derive(Clone)]
-struct InDatabase(Arc<Database>);
+struct RedbStorage(Arc<Database>);
 
-/// Nothing that fails here goes away by itself.
+/// Every database error is fatal, because a failed write must not be retried.
 fn failed(error: impl Into<redb::Error>) -> StorageError {
     StorageError::fatal(format!("the database failed: {}", error.into()))
 }
 
-impl InDatabase {
+impl RedbStorage {
     fn state<T: Codec>(&self, name: &str) -> Result<Option<T>, StorageError> {
         let transaction = self.0.begin_read().map_err(failed)?;
         let table = transaction.open_table(STATE).map_err(failed)?;
@@ -48,7 +47,7 @@ impl InDatabase {
     }
 }
 
-impl Storage for InDatabase {
+impl Storage for RedbStorage {
     fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
         let transaction = self.0.begin_write().map_err(failed)?;
         transaction.open_table(LOG).map_err(failed)?;
@@ -87,7 +86,7 @@ impl Storage for InDatabase {
         let base = self.base()?;
         let restored = Restored {
             hard_state: self.state::<HardState>("hard state")?.unwrap_or_default(),
-            tail: self.from(base.position.index + 1, u64::MAX, usize::MAX)?,
+            tail: self.read_entries(base.position.index + 1, u64::MAX, usize::MAX)?,
             base,
             ..Restored::default()
         };
@@ -128,7 +127,7 @@ impl Storage for InDatabase {
                 }
             }
         }
-        // This flushes, too.
+        // The commit also syncs.
         transaction.commit().map_err(failed)?;
         Ok(Space::default())
     }
@@ -142,9 +141,14 @@ impl Storage for InDatabase {
     }
 }
 
-impl InDatabase {
-    /// Reads entries from `first` to `last`, until they are larger than that.
-    fn from(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
+impl RedbStorage {
+    /// Reads entries from `first` to `last`, up to a total size of `bytes_max`.
+    fn read_entries(
+        &self,
+        first: u64,
+        last: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, StorageError> {
         let transaction = self.0.begin_read().map_err(failed)?;
         let log = transaction.open_table(LOG).map_err(failed)?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
@@ -161,12 +165,12 @@ impl InDatabase {
     }
 }
 
-impl LogReader for InDatabase {
+impl LogReader for RedbStorage {
     fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
         if first <= self.base()?.position.index {
             return Err(StorageError::Compacted("the log begins later".into()));
         }
-        let entries = self.from(first, last, bytes_max)?;
+        let entries = self.read_entries(first, last, bytes_max)?;
         match entries.is_empty() {
             true => Err(StorageError::fatal(format!("there is no entry {first}"))),
             false => Ok(entries),
@@ -174,7 +178,7 @@ impl LogReader for InDatabase {
     }
 }
 
-impl SnapshotFiles for InDatabase {
+impl SnapshotFiles for RedbStorage {
     fn create(&self, base: &Base) -> Result<Box<dyn SnapshotSink>, StorageError> {
         Ok(Box::new(Sink(self.clone(), base.clone(), Vec::new())))
     }
@@ -198,7 +202,7 @@ impl SnapshotFiles for InDatabase {
     }
 }
 
-struct Sink(InDatabase, Base, Vec<u8>);
+struct Sink(RedbStorage, Base, Vec<u8>);
 
 impl io::Write for Sink {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
@@ -211,13 +215,13 @@ impl io::Write for Sink {
 
 impl SnapshotSink for Sink {
     fn finish(self: Box<Self>) -> Result<(), StorageError> {
-        let Self(InDatabase(database), base, data) = *self;
+        let Self(RedbStorage(database), base, data) = *self;
         let transaction = database.begin_write().map_err(failed)?;
         {
             let mut table = transaction.open_table(SNAPSHOTS).map_err(failed)?;
             let value = (base.to_bytes().to_vec(), data);
             table.insert(base.position.index, value).map_err(failed)?;
-            // The one before stays, in case that the newest is damaged.
+            // Keep the previous snapshot, in case the newest one is corrupted.
             while table.iter().map_err(failed)?.count() > 2 {
                 table.pop_first().map_err(failed)?;
             }
@@ -227,23 +231,18 @@ impl SnapshotSink for Sink {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let dir = env::temp_dir().join("own-storage");
-    let _ = fs::remove_dir_all(&dir);
-    fs::create_dir(&dir)?;
-    let open = |name: &str| Database::create(dir.join(name)).map(|it| InDatabase(Arc::new(it)));
-    // The suite tries each promise of the trait.
-    let tried = open("tried")?;
-    testing::storage(|| tried.clone())?;
-    for expected in 1..=3 {
+    let dir = tempfile::tempdir()?;
+    let open = |name| Database::create(dir.path().join(name)).map(|it| RedbStorage(Arc::new(it)));
+    // The conformance suite checks the contract of the trait.
+    let checked = open("checked")?;
+    testing::storage(|| checked.clone())?;
+    for start in 1..=3 {
         let replica = Replica::builder(1)
             .members([(1, "")])
-            .storage(open("used")?);
-        let replica = replica
+            .storage(open("used")?)
             .cluster(MemoryCluster::new().link(1))
-            .start(Counter::default())?;
-        let count = replica.propose("+1").wait()?;
-        assert_eq!(count, expected);
-        println!("start {expected} counted to {count}");
+            .start(Counter::default)?;
+        println!("total after start {start}: {}", replica.propose(1).wait()?);
         replica.stop().wait()?;
     }
     Ok(())

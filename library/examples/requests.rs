@@ -1,0 +1,69 @@
+//! Timeouts, exactly-once retries, the three kinds of read, and a client outside the cluster.
+mod common;
+
+use std::error::Error;
+use std::time::Duration;
+
+use common::Counter;
+use little_raft::error::ProposeError;
+use little_raft::request::ProposeOptions;
+use little_raft::{Client, Replica};
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let dir = tempfile::tempdir()?;
+    let members = [1, 2, 3].map(|id| (id, format!("127.0.0.1:716{id}")));
+    let start = |id: u64| {
+        Replica::builder(id)
+            .members(members.clone())
+            .data_dir(dir.path().join(id.to_string()))
+            .start(Counter::default)
+    };
+    let replicas = [start(1)?, start(2)?, start(3)?];
+    pipeline(&replicas[0])?;
+    retry(&replicas)?;
+    read(&replicas)?;
+    use_client()
+}
+
+fn pipeline(replica: &Replica<Counter>) -> Result<(), ProposeError> {
+    let proposals = [1, 2, 3].map(|add| replica.propose(add));
+    for proposal in proposals {
+        println!("total: {}", proposal.wait()?);
+    }
+    Ok(())
+}
+
+/// Proposes the same command on two replicas, as a caller would after an unknown outcome.
+fn retry(replicas: &[Replica<Counter>]) -> Result<(), ProposeError> {
+    let mut session = replicas[0].register_session().wait()?;
+    let once = session.once();
+    let options = ProposeOptions::new().once(once);
+    let first = replicas[0].propose_with(10, options).wait()?;
+    let retried = replicas[1].propose_with(10, options).wait()?;
+    assert_eq!(first.response, retried.response);
+    session.settle(once);
+    Ok(())
+}
+
+fn read(replicas: &[Replica<Counter>]) -> Result<(), Box<dyn Error>> {
+    let options = ProposeOptions::new().within(Duration::from_secs(30));
+    let committed = replicas[0].propose_with(100, options).wait()?;
+
+    let total = replicas[1].read(|counter| counter.0).wait()?;
+    assert_eq!(total, committed.response);
+
+    let read = replicas[2].read_at_least(committed.index, |counter| counter.0);
+    assert_eq!(read.wait()?, committed.response);
+
+    let stale = replicas[2].read_stale(|counter| counter.0).wait()?;
+    println!("total at index {}: {}", stale.applied, stale.value);
+    Ok(())
+}
+
+/// This could run in another process, because it only needs the address of a member.
+fn use_client() -> Result<(), Box<dyn Error>> {
+    let client = Client::<Counter>::new(["127.0.0.1:7161", "127.0.0.1:7162"]);
+    let total = client.propose(1000).wait()?;
+    println!("total: {total}");
+    Ok(())
+}
