@@ -1,44 +1,67 @@
 //! A custom `Cluster` that sends messages as UDP datagrams, and drops every tenth on purpose.
+//!
+//! It omits the optional `Cluster::request`, which joining, `Client` and repair need.
 mod common;
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
-use std::{error, io, thread};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use std::{error, io};
 
 use common::Counter;
-use little_raft::Codec;
-use little_raft::builtin::MemoryStorage;
-use little_raft::cluster::{Inbox, Message};
-use little_raft::{Cluster, Entry, Replica, ReplicaId, StateMachine};
+use little_raft::cluster::{Codec, Inbox, Message, ReplicaId};
+use little_raft::storage::MemoryStorage;
+use little_raft::{Cluster, Replica};
 
-/// The socket, where the peers are, and how many packets were sent.
-struct Udp(UdpSocket, BTreeMap<ReplicaId, SocketAddr>, u64);
+struct Udp {
+    socket: UdpSocket,
+    peers: BTreeMap<ReplicaId, SocketAddr>,
+    sent: AtomicU64,
+    closed: Arc<AtomicBool>,
+    receiver: Option<JoinHandle<()>>,
+}
 
 impl Cluster for Udp {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        let socket = self.0.try_clone()?;
-        thread::spawn(move || {
-            let mut datagram = vec![0; 65_536];
-            while let Ok(bytes) = socket.recv(&mut datagram) {
-                // Anybody can send us a datagram: what is no message is dropped.
-                let datagram = datagram[..bytes].to_vec();
-                let _ = Message::from_bytes(datagram.into()).map(|message| inbox.deliver(message));
+        let (socket, closed) = (self.socket.try_clone()?, self.closed.clone());
+        socket.set_read_timeout(Some(Duration::from_millis(100)))?;
+        self.receiver = Some(thread::spawn(move || {
+            let mut buffer = vec![0; 65_536];
+            while !closed.load(Ordering::Relaxed) {
+                // Timeouts and malformed datagrams are ignored.
+                let Ok(length) = socket.recv(&mut buffer) else {
+                    continue;
+                };
+                if let Ok(message) = Message::from_bytes(buffer[..length].to_vec().into()) {
+                    inbox.deliver(message);
+                }
             }
-        });
+        }));
         Ok(())
     }
 
-    fn send(&mut self, to: ReplicaId, message: Box<Message>) {
-        let Udp(socket, peers, sent) = self;
-        *sent += 1;
-        if let (Some(peer), false) = (peers.get(&to), *sent % 10 == 0) {
-            // A full socket buffer loses the datagram, too: the library sends it again.
-            let _ = socket.send_to(&message.to_bytes(), peer);
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
+        let is_dropped = self.sent.fetch_add(1, Ordering::Relaxed) % 10 == 9;
+        if let Some(peer) = self.peers.get(&to).filter(|_| !is_dropped) {
+            // A failed send is just another lost message, which the library retransmits.
+            let _ = self.socket.send_to(&message.to_bytes(), peer);
         }
     }
 
     fn max_message_bytes(&self) -> usize {
         60_000
+    }
+}
+
+impl Drop for Udp {
+    fn drop(&mut self) {
+        self.closed.store(true, Ordering::Relaxed);
+        if let Some(receiver) = self.receiver.take() {
+            receiver.join().expect("the receiver does not panic");
+        }
     }
 }
 
@@ -51,10 +74,17 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     }
     let mut replicas = Vec::new();
     for (&id, socket) in peers.keys().zip(sockets) {
+        let udp = Udp {
+            socket,
+            peers: peers.clone(),
+            sent: AtomicU64::new(0),
+            closed: Arc::default(),
+            receiver: None,
+        };
         let replica = Replica::builder(id)
             .members(peers.iter().map(|(id, address)| (*id, address.to_string())))
             .storage(MemoryStorage::new())
-            .cluster(Udp(socket, peers.clone(), 0))
+            .cluster(udp)
             .start(Counter::default)?;
         replicas.push(replica);
     }

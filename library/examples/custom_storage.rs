@@ -3,13 +3,14 @@ use std::error::Error;
 use std::io::{self, Cursor};
 use std::sync::Arc;
 
-use little_raft::builtin::MemoryCluster;
+use little_raft::cluster::{Codec, MemoryCluster};
 use little_raft::error::StorageError;
+use little_raft::raw::Position;
 use little_raft::storage::{
     Base, Bootstrap, Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles,
-    SnapshotSink, SnapshotStream, Space, Write,
+    SnapshotSink, SnapshotStream, Space, Storage, Write,
 };
-use little_raft::{Codec, Position, Replica, Storage, testing};
+use little_raft::{Replica, testing};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 mod common;

@@ -53,7 +53,7 @@
 //! | Add or remove a replica | [`Builder::join`], [`Replica::change_members`] |
 //! | Send requests from outside the cluster | [`Client`] |
 //! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
-//! | Test a state machine | [`testing`] |
+//! | Test a state machine or an upgrade | [`testing`] |
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
 //! | Replace TCP or the write-ahead log | [`Cluster`], [`storage::Storage`] |
 //!
@@ -86,7 +86,6 @@ pub mod testing;
 
 mod builder;
 mod builtin;
-#[cfg(feature = "net")]
 mod client;
 mod clock;
 #[cfg(feature = "internals")]
@@ -100,7 +99,6 @@ mod random;
 mod recorder;
 mod replica;
 mod runtime;
-#[cfg(feature = "net")]
 mod serving;
 mod shared_status;
 mod skip_notes;
@@ -111,7 +109,6 @@ pub use little_raft_engine::pending::Pending;
 pub use little_raft_engine::{Context, StateMachine};
 
 pub use builder::Builder;
-#[cfg(feature = "net")]
 pub use client::Client;
 pub use replica::Replica;
 pub use transport::Cluster;

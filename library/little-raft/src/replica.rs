@@ -473,12 +473,12 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Shuts the replica down gracefully, and resolves once its data directory and its address can
-    /// be reused.
+    /// Stops the replica, and resolves once its directory and address are free.
     ///
-    /// A leader first tries to transfer leadership, for up to half a second. The log is synced, but
-    /// the apply backlog is not drained: pending requests fail as stopped or with an unknown
-    /// outcome.
+    /// A leader first transfers leadership, which takes at most 500 ms. The log is synced, and
+    /// snapshots that are being saved or sent are cancelled. Committed commands are applied for
+    /// about another 250 ms, and all other requests fail as stopped or unknown. A call into the
+    /// state machine is never interrupted, so `stop` waits for one that hangs.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -496,7 +496,6 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Answers programs outside of the group from now on, as long as somebody holds this replica.
-    #[cfg(feature = "net")]
     pub(crate) fn answer_callers(
         &self,
         answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
@@ -508,7 +507,6 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// The size limit of an encoded command, in bytes.
-    #[cfg(feature = "net")]
     pub(crate) fn command_bytes_max(&self) -> usize {
         self.handle.command_bytes_max
     }
