@@ -25,15 +25,19 @@ use little_raft_engine::raw::{Kind, RawStateMachine};
 /// # use little_raft::storage::MemoryStorage;
 /// # let hub = MemoryCluster::new();
 /// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
-/// let builder = |id: u64| {
+/// let start = |id: u64| {
 ///     Replica::builder(id)
 ///         .members(members)
 ///         .bootstrap(|it| it.witnesses = vec![3.into()])
 /// #       .storage(MemoryStorage::new()).cluster(hub.link(id))
+///         .start(Counter::default)
 /// };
-/// let first = builder(1).start(Counter::default)?;
-/// let second = builder(2).start(Counter::default)?;
-/// let witness = builder(3).start_witness()?;
+/// let (first, second) = (start(1)?, start(2)?);
+/// let witness = Replica::builder(3)
+///     .members(members)
+///     .bootstrap(|it| it.witnesses = vec![3.into()])
+/// #   .storage(MemoryStorage::new()).cluster(hub.link(3))
+///     .start_witness()?;
 /// assert_eq!(first.propose(1).wait()?, 1);
 /// second.stop().wait()?;
 /// assert_eq!(first.propose(1).wait()?, 2);
