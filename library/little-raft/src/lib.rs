@@ -75,7 +75,7 @@
 pub mod cluster;
 pub mod config;
 pub mod error;
-pub mod heal;
+
 #[cfg(feature = "internals")]
 pub mod internals;
 pub mod raw;
@@ -90,7 +90,9 @@ mod client;
 mod clock;
 #[cfg(feature = "internals")]
 mod export;
+mod heal;
 mod leadership;
+mod lifecycle;
 mod members;
 mod options;
 #[cfg(feature = "internals")]
