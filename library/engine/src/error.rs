@@ -294,7 +294,7 @@ fn list(ids: &[ReplicaId]) -> String {
     named.collect::<Vec<_>>().join(", ")
 }
 
-/// An error of a [`Storage`](crate::Storage).
+/// An error of a [`Storage`](crate::storage::Storage).
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum StorageError {

@@ -50,7 +50,7 @@ pub struct Status {
     pub applied: u64,
     /// The term of the last applied entry. It may briefly lag behind [`applied`](Self::applied).
     pub applied_term: u64,
-    /// The last index at which its state machine had the same [digest](crate::RawStateMachine::digest) as a majority's; zero
+    /// The last index at which its state machine had the same [digest](crate::StateMachine::digest) as a majority's; zero
     /// if that was not found out since it started.
     pub last_matching_digest: u64,
     /// The group's members.
@@ -65,7 +65,7 @@ pub struct Status {
     pub upgrade_blockers: Vec<ReplicaId>,
     /// Its timeouts.
     pub timing: Timing,
-    /// The timeouts that the group has agreed on, once [set for all](crate::MemberChange::set_timing).
+    /// The timeouts that the group has agreed on, once [set for all](crate::Replica::set_timing).
     pub group_timing: Option<Timing>,
     /// The progress of each follower that answers, if this replica leads. A member that is missing here can't be reached.
     pub followers: Vec<Follower>,
@@ -86,7 +86,7 @@ pub struct Status {
     pub stopped: Option<StopReason>,
 }
 
-/// An I/O error of the state machine that has [paused applying](crate::RawStateMachine::try_apply).
+/// An I/O error of the state machine that has [paused applying](crate::raw::RawStateMachine::apply).
 ///
 /// The replica keeps replicating and voting, but its reads wait and may time out. It counts as
 /// having a full disk: a leader transfers leadership or, if no other replica is eligible, rejects
@@ -124,7 +124,7 @@ impl Status {
         self.state == State::Leader && could_lead.count() > 1
     }
 
-    /// Whether it is a [witness](crate::Witness), as far as it knows.
+    /// Whether it is a [witness](crate::cluster::Witness), as far as it knows.
     pub fn is_witness(&self) -> bool {
         let own = self.members.iter().find(|member| member.id == self.id);
         own.is_some_and(|member| member.witness)

@@ -40,8 +40,8 @@ impl Recovery {
         }
     }
 
-    /// For durable machines: what [`StateMachine::durable`](crate::RawStateMachine::durable) says. The recovery is refused
-    /// if the replica could not start from there afterwards.
+    /// Sets the [durable position](little_raft::raw::DurableStateMachine::durable) of a durable
+    /// state machine. The recovery is rejected if the replica could not start from there.
     pub fn machine_at(mut self, position: Position) -> Self {
         self.machine_at = Some(position);
         self

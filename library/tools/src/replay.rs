@@ -14,7 +14,7 @@ pub struct Replay<M> {
 }
 
 impl<M: RawStateMachine> Replay<M> {
-    /// Brings a new machine to the [exported snapshot](super::ExportedSnapshot) at `position`.
+    /// Brings a new machine to the [exported snapshot](little_raft::internals::ExportedSnapshot) at `position`.
     ///
     /// # Errors
     /// If the snapshot is damaged, and those of the stream and the machine.
@@ -61,7 +61,8 @@ impl<M: RawStateMachine> Replay<M> {
         applied.map(drop).map_err(io::Error::other)
     }
 
-    /// Calls [`StateMachine::commit`] of a durable machine. Do that after some entries, and after the last one.
+    /// Calls [`commit`](little_raft::raw::DurableStateMachine::commit) on a durable state machine.
+    /// Call it periodically, and after the last entry.
     ///
     /// # Errors
     /// The machine's.

@@ -67,8 +67,8 @@ impl Restoration {
         }
     }
 
-    /// The [`Builder::cluster_token`](crate::Builder::cluster_token) that the replica is started with. To restore one state
-    /// twice with the same members, give another token the second time.
+    /// Sets the [token](little_raft::config::BootstrapOptions::token) that the replica will be
+    /// started with. To restore the same state with the same members again, use another token.
     pub fn cluster_token(mut self, token: impl Into<String>) -> Self {
         self.token = token.into();
         self
@@ -113,7 +113,7 @@ impl Restoration {
     }
 
     /// The position and library state that the state machine must have stored with its state before its replica starts, as if
-    /// [`StateMachine::commit`](crate::RawStateMachine::commit) had been called with them.
+    /// [`commit`](little_raft::raw::DurableStateMachine::commit) had been called with them.
     pub fn machine_at(&self) -> (Position, LibraryState) {
         let mut sessions = Sessions::default();
         sessions.versions = self.versions.clone();
@@ -210,7 +210,8 @@ impl<M: RawStateMachine> Replay<M> {
     /// Does what [`restore_group`] does, for a group that begins with this state. It works for all machines, since the directory gets a
     /// snapshot. The log goes on above [`position`](Self::position).
     ///
-    /// `new` is the empty machine with which the replica will be started. If it has a [stager](RawStateMachine::stager), that gets the data.
+    /// `new` is the empty machine with which the replica will be started. If it has a
+    /// [stager](little_raft::raw::DurableStateMachine::stager), that receives the data.
     ///
     /// # Errors
     /// Those of [`restore_group`], and those of both machines.

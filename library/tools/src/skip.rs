@@ -1,20 +1,20 @@
 //! Skips an entry at which the state machines panic.
 //!
-//! A replica whose state machine panics at a command stops, with [`StopReason::Command`](crate::error::StopReason::Command). So do
+//! A replica whose state machine panics at a command stops, with [`StopReason::Command`](little_raft::error::StopReason::Command). So do
 //! all others that come to this command, at each start again. If no corrected program is at hand, an operator calls [`skip_entry`]
 //! for each replica that has stopped, and starts them. The group then goes on without that entry, and keeps all others.
 //!
 //! - A replica agrees to a skip only if its last attempt at the entry has panicked. It never tries that entry again.
-//!   An [I/O error](crate::RawStateMachine::try_apply) does not count.
+//!   An [I/O error](little_raft::raw::RawStateMachine::apply) does not count.
 //! - The skip holds once a majority of the voters with a state machine has agreed. Until then they apply nothing.
 //! - It then holds for all replicas. One that lacks the entry gets a snapshot in its place. One that has the entry may stop at it once
 //!   more, and skips it at its next start.
 //! - A replica that has applied the entry all the same stops, with
-//!   [`StopReason::NotSkipped`](crate::error::StopReason::NotSkipped).
-//! - All commands of the entry are skipped, also those that were [proposed together](crate::Replica::propose_together) with the bad one.
-//!   A retry in a [session](crate::Session) ends as [`Skipped`](crate::error::ProposeError::Skipped).
+//!   [`StopReason::NotSkipped`](little_raft::error::StopReason::NotSkipped).
+//! - A retry of the command in a [session](little_raft::request::Session) fails with
+//!   [`Skipped`](little_raft::error::ProposeError::Skipped).
 //!
-//! With a storage of your own, this needs a [`data_dir`](crate::Builder::data_dir).
+//! With a storage of your own, this needs a [`data_dir`](little_raft::Builder::data_dir).
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -26,7 +26,7 @@ pub enum Moment<M> {
     ///
     /// For a time in the last few seconds, a replay waits until the archive covers it.
     At(SystemTime),
-    /// This [cluster time](little_raft::Replica::time), which is unambiguous even if the wall clock
+    /// This [cluster time](little_raft::status::Status::time), which is unambiguous even if the wall clock
     /// has jumped.
     ClusterTime(SystemTime),
     /// The last state in which the function returned this number. See

@@ -88,7 +88,7 @@ impl Archive {
     /// Begins to archive the group of this replica. A store that fails doesn't disturb the group: see [`Archiver::status`].
     ///
     /// The archive catches up from the replica's log. If that has been cut meanwhile, it gets a gap, and goes on with a snapshot. So give a
-    /// durable machine a [longer log](little_raft::Builder::snapshot_entries) than the usual one.
+    /// durable machine a [longer log](little_raft::config::Options::retained_entries) than the usual one.
     ///
     /// # Errors
     /// If no thread can be started.

@@ -7,7 +7,7 @@ use crate::pending::Abandoned;
 
 /// How a proposal ended, if it was not applied here. All but [`Unknown`](Self::Unknown) are definite: the command
 /// was not applied by this call and never will be (safety rule 9). They say nothing of earlier calls: see
-/// [`Session`](crate::Session) for how to try again.
+/// [`Session`](crate::session::Session) for how to try again.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ProposeError {
@@ -47,7 +47,7 @@ pub enum ProposeError {
         /// The largest size allowed.
         bytes_max: usize,
     },
-    /// It was proposed [for one term](crate::ProposeOptions::in_term), and the leader has another. It was not applied.
+    /// It was proposed [for one term](crate::proposal::ProposeOptions::in_term), and the leader has another. It was not applied.
     #[error(
         "the leader's term is {current}, not {wanted}; the command was not applied, look at the state again"
     )]

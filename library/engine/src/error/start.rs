@@ -40,7 +40,7 @@ pub enum StartError {
     },
     /// All members are witnesses.
     #[error(
-        "all members are witnesses, and nobody could lead; leave one out of `witnesses`, better two"
+        "all members are witnesses, and nobody could lead; leave one out of `BootstrapOptions::witnesses`, better two"
     )]
     NobodyToLead,
     /// The group has this replica for a witness, and it was started with a state machine.
@@ -53,7 +53,7 @@ pub enum StartError {
     },
     /// The group has this replica for a full one, and it was started as a witness.
     #[error(
-        "replica {id} is no witness of its group; start it with its state machine, or name it in `witnesses` on every \
+        "replica {id} is no witness of its group; start it with its state machine, or name it in `BootstrapOptions::witnesses` on every \
          replica of a new group"
     )]
     NoWitness {
@@ -91,7 +91,7 @@ pub enum StartError {
     /// The cluster can't be reached: the port is in use, say.
     #[error("the cluster could not be started: {0}")]
     Cluster(io::Error),
-    /// A [`Storage`](crate::Storage) of your own, or damage to its data, has given a state that can't be.
+    /// A [`Storage`](crate::storage::Storage) of your own, or damage to its data, has given a state that can't be.
     #[error(
         "the storage contradicts itself: `{part}` {problem}; correct `Storage::open`, or replace this replica if its data is \
          damaged"

@@ -24,7 +24,7 @@ use little_raft_engine::{
 
 /// How long to wait before a full storage is tried again.
 const RETRY_FULL: Duration = Duration::from_millis(200);
-/// The interval between two calls of [`Storage::maintain`](crate::Storage::maintain).
+/// The interval between two calls of [`Storage::maintain`](crate::storage::Storage::maintain).
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time without a piece after which a snapshot counts as abandoned. Its sender gives up earlier.
 const ABANDONED: Duration = Duration::from_secs(120);

@@ -1,5 +1,6 @@
-//! Checks of what you implement: a [`StateMachine`](crate::RawStateMachine), a [`Storage`](crate::Storage) or a
-//! [`Cluster`](crate::Cluster). Each promise in the traits' documents is tried, and the first broken one is named.
+//! Conformance checks for a [`StateMachine`](crate::StateMachine) and its upgrades, a
+//! [`Storage`](crate::storage::Storage) or a [`Cluster`](crate::Cluster). Each check returns the
+//! first requirement that is violated.
 //!
 //! ```
 //! use little_raft::testing;
