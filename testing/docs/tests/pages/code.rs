@@ -14,6 +14,38 @@ fn both_readmes_show_the_counter_exactly() {
     }
 }
 
+#[test]
+fn readme_program_has_at_most_25_lines() {
+    let lines = read("library/examples/counter.rs").lines().count();
+    assert!(lines <= 25, "it has {lines} lines");
+}
+
+#[test]
+fn tutorial_shows_the_complete_service() {
+    let page = read("docs/guide/service.md");
+    let blocks: Vec<&str> = code_blocks(&page, "rust").collect();
+    assert_eq!(blocks.join("\n"), read("library/examples/service.rs"));
+}
+
+fn code_blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
+    let blocks = page.split("```").skip(1).step_by(2);
+    blocks.filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
+}
+
+/// Returns the library's doc comments without the hidden lines of their doctests.
+fn doc_comments() -> String {
+    let crates = [
+        "library/little-raft/src",
+        "library/engine/src",
+        "library/tools/src",
+    ];
+    let code = sources(&crates, "rs");
+    let lines = code.lines().map(str::trim);
+    let comments = lines.filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+    let visible = comments.filter(|line| !line.trim_start().starts_with("# "));
+    visible.collect::<Vec<_>>().join("\n")
+}
+
 fn without_indentation(code: &str) -> String {
     let lines: Vec<&str> = code.trim_end().lines().map(str::trim).collect();
     format!("\n{}\n", lines.join("\n"))
@@ -23,13 +55,15 @@ fn without_indentation(code: &str) -> String {
 fn all_code_on_the_pages_is_of_an_example() {
     let mut count = 0;
     for (language, extension) in [("rust", "rs"), ("python", "py"), ("go", "go")] {
-        let examples = sources(&["library/examples", "server/compat/uses"], extension);
+        let mut examples = sources(&["library/examples", "server/compat/uses"], extension);
+        if language == "rust" {
+            examples += &doc_comments();
+        }
         let examples = without_indentation(&examples);
         for path in pages() {
-            for block in read(&path).split(&format!("```{language}\n")).skip(1) {
-                let code = block.split("```").next().unwrap_or_default();
+            for code in code_blocks(&read(&path), language) {
                 let is_run = examples.contains(&without_indentation(code));
-                assert!(is_run, "{path} shows what is in no example: {code}");
+                assert!(is_run, "{path} has code from no example or doctest: {code}");
                 count += 1;
             }
         }
