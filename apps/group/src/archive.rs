@@ -14,7 +14,7 @@ use tracing_subscriber::prelude::*;
 use crate::metrics::Number;
 
 /// The log that a durable machine keeps, so that the archive can catch up after a new election or a failure of its store.
-const LOG_BYTES: usize = 128 << 20;
+const LOG_BYTES: u64 = 128 << 20;
 /// The longest time that a reader of the archive waits for the newest writes.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -75,9 +75,7 @@ impl<M: RawStateMachine> Clone for Archiving<M> {
 
 /// Lets the replica of a durable machine keep a longer log.
 pub(crate) fn keep_log<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
-    replica
-        .options(|it| it.snapshot_entries = u64::MAX)
-        .options(|it| it.snapshot_bytes = LOG_BYTES..=LOG_BYTES)
+    replica.options(|it| it.retained_bytes = Some(LOG_BYTES))
 }
 
 /// Prints on the standard error what the archiver says.

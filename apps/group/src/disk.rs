@@ -13,17 +13,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use bytes::Bytes;
 use little_raft::Replica;
 use little_raft::error::ProposeError;
 use little_raft::raw::RawStateMachine;
 use little_raft::request::ProposeOptions;
-use little_raft::status::StatusWatch;
 use thiserror::Error;
 
 use self::cluster::Reports;
 use self::reserve::Reserve;
-use crate::Seldom;
+use crate::{Seldom, StatusChanges};
 
 /// The time between two checks of the disk.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -76,7 +74,7 @@ impl DiskSpace {
     /// to [`answer`](Self::answer).
     pub fn attach<M: RawStateMachine>(&self, replica: &Replica<M>) {
         self.0.has_started.store(true, Relaxed);
-        tokio::spawn(self.clone().report_pauses(replica.watch_status()));
+        tokio::spawn(self.clone().report_pauses(StatusChanges::new(replica)));
         tokio::spawn(self.clone().coordinate(replica.clone()));
     }
 
@@ -98,8 +96,8 @@ impl DiskSpace {
         self.0.is_disk_full.load(Relaxed) || self.0.is_paused.load(Relaxed)
     }
 
-    async fn report_pauses(self, mut statuses: StatusWatch) {
-        while let Ok(status) = statuses.next().await {
+    async fn report_pauses<M: RawStateMachine>(self, mut changes: StatusChanges<M>) {
+        while let Some(status) = changes.next().await {
             let was_paused = self.0.is_paused.swap(status.apply_error.is_some(), Relaxed);
             match status.apply_error {
                 Some(error) if !was_paused => crate::log!("{error}"),
@@ -150,12 +148,12 @@ impl State {
 ///
 /// # Errors
 /// Those of [`Replica::propose_with`].
-pub async fn propose<M: RawStateMachine>(
+pub async fn propose<M: RawStateMachine<Command: Clone>>(
     replica: &Replica<M>,
-    command: impl Into<Bytes>,
+    command: M::Command,
     options: ProposeOptions,
 ) -> Result<M::Response, ProposeError> {
-    let (command, start) = (command.into(), Instant::now());
+    let start = Instant::now();
     loop {
         match replica.propose_with(command.clone(), options).await {
             Err(ProposeError::DiskFull) if start.elapsed() < RELEASE_TIMEOUT => {

@@ -3,7 +3,6 @@
 mod archive;
 mod disk;
 mod hang_up;
-mod heal;
 mod list;
 mod log;
 mod metrics;
@@ -16,13 +15,16 @@ mod replay;
 mod restore;
 mod seldom;
 mod skip;
+mod status;
 mod three;
 mod unfinished;
 mod web;
 
 use std::error::Error;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
+
+use little_raft::request::ProposeOptions;
 
 pub use archive::{Archiving, show_warnings};
 pub use disk::{DiskFull, DiskSpace, propose};
@@ -38,6 +40,7 @@ pub use replay::{REPLAY, ReplayError, Replayed, Restorable};
 pub use restore::RestoreOptions;
 pub use seldom::Seldom;
 pub use skip::SkipOptions;
+pub use status::StatusChanges;
 pub use three::ThreeOptions;
 pub use web::WebOptions;
 
@@ -45,8 +48,15 @@ pub use web::WebOptions;
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The options of each command: it may take the time of [`PATIENCE`].
-pub fn patiently() -> little_raft::request::ProposeOptions {
-    little_raft::request::ProposeOptions::new().within(PATIENCE)
+pub fn patiently() -> ProposeOptions {
+    ProposeOptions::new().within(PATIENCE)
+}
+
+/// Converts a time to nanoseconds since the Unix epoch, saturating at both ends of the range.
+pub fn unix_nanos(time: SystemTime) -> u64 {
+    let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH);
+    let nanos = since_epoch.unwrap_or_default().as_nanos();
+    nanos.try_into().unwrap_or(u64::MAX)
 }
 
 /// Ends a program. An error is printed for people.

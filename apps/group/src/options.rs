@@ -1,9 +1,10 @@
 //! The options of one replica.
 
 use std::error::Error;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use little_raft::raw::RawStateMachine;
+use little_raft::error::{StartError, StorageError};
+use little_raft::raw::{DurableStateMachine, RawStateMachine};
 use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
 use tokio::net::TcpListener;
@@ -14,6 +15,9 @@ use crate::unfinished;
 
 /// The members of a group for which none are named.
 pub const ALONE: &str = "1=127.0.0.1:7000";
+
+/// The subdirectory of the data directory that the library passes to a durable state machine.
+pub(crate) const STATE_DIR: &str = "state";
 
 /// A replica that runs, and its archive.
 pub type Started<M> = (Replica<M>, Archiving<M>);
@@ -63,50 +67,68 @@ impl ReplicaOptions {
         listener.map_err(|error| format!("can't listen at {}: {error}", self.listen))
     }
 
-    /// Starts the replica of a group of this name, and its archiver. A program then calls [`end_process_with`](crate::end_process_with).
+    /// Starts a replica of the cluster `name`, and its archiver. `start` receives the configured
+    /// builder. A binary then calls [`end_process_with`](crate::end_process_with).
     ///
     /// # Errors
-    /// If the replica can't start.
+    /// If the replica cannot start.
     pub fn start<M: RawStateMachine>(
         &self,
         name: &str,
-        machine: M,
-    ) -> Result<Started<M>, Box<dyn Error>> {
-        self.start_with(name, machine, |replica| replica)
-    }
-
-    /// Does the same with settings of the app's own.
-    ///
-    /// # Errors
-    /// If the replica can't start.
-    pub fn start_with<M: RawStateMachine>(
-        &self,
-        name: &str,
-        machine: M,
-        set: impl FnOnce(Builder<M>) -> Builder<M>,
+        start: impl FnOnce(Builder<M>) -> Result<Replica<M>, StartError>,
     ) -> Result<Started<M>, Box<dyn Error>> {
         unfinished::refuse(&self.data_dir)?;
         if self.with_parent {
             end_process_with_input();
         }
         let archive = self.archive.open()?;
-        // Groups of other programs with the same addresses are others.
-        let replica = Replica::builder(self.id)
-            .cluster_token(name)
-            .healing(self.healing())
+        // The token keeps different apps with the same addresses apart.
+        let builder = Replica::builder(self.id)
+            .data_dir(&self.data_dir)
+            .bootstrap(|it| it.token = name.to_owned())
             .heal(!self.no_heal);
         let members = self.members.clone();
-        let replica = match self.join {
-            true => replica.join_once_added(members),
-            false => replica.members(members),
+        let builder = match self.join {
+            true => builder.join_once_added(members),
+            false => builder.members(members),
         };
-        let replica = match archive.is_some() && machine.durable().is_some() {
-            true => keep_log(replica),
-            false => replica,
-        };
-        let replica = set(replica).start(machine)?;
+        let replica = start(builder)?;
         let archiving = Archiving::start(archive, &replica)?;
         crate::log!("replica {} has started", self.id);
         Ok((replica, archiving))
+    }
+
+    /// Like [`start`](Self::start), for a durable state machine. The library calls `open` again
+    /// after each repair.
+    ///
+    /// # Errors
+    /// If the replica cannot start, or the data directory contains one of `old_files`, in which
+    /// earlier versions kept the state.
+    pub fn start_durable<M: DurableStateMachine>(
+        &self,
+        name: &str,
+        old_files: &[&str],
+        open: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
+    ) -> Result<Started<M>, Box<dyn Error>> {
+        self.reject_old_layout(old_files)?;
+        self.start(name, |builder| match self.archive.archive_url {
+            Some(_) => keep_log(builder).start_durable(open),
+            None => builder.start_durable(open),
+        })
+    }
+
+    /// Without this check, the state in an old data directory would appear to be empty.
+    fn reject_old_layout(&self, old_files: &[&str]) -> Result<(), Box<dyn Error>> {
+        for name in old_files {
+            if self.data_dir.join(name).try_exists()? {
+                let dir = self.data_dir.display();
+                return Err(format!(
+                    "{dir} has the layout of an older version (`{name}` is outside of \
+                     `{STATE_DIR}`); run that version, or use an empty data directory"
+                )
+                .into());
+            }
+        }
+        Ok(())
     }
 }

@@ -2,19 +2,17 @@
 #![allow(clippy::exit)]
 
 use std::io::{Read, stdin};
-use std::os::unix::process::CommandExt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{env, io, process, thread};
+use std::{io, process, thread};
 
 use little_raft::Replica;
 use little_raft::error::StopReason;
-use little_raft::heal::Damage;
 use little_raft::raw::RawStateMachine;
-use little_raft::status::StatusWatch;
+use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
-use crate::{Archiving, ReplicaOptions, skip};
+use crate::{Archiving, ReplicaOptions, StatusChanges, skip};
 
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 
@@ -24,17 +22,16 @@ pub fn is_stopping() -> bool {
     IS_STOPPING.load(Ordering::SeqCst)
 }
 
-/// Says on the standard error when this replica leads, and ends the process when the replica stops. SIGTERM stops it in order: a leader
-/// archives its last writes, and hands over. After damage the process begins anew; `state` names the machine's files for that. Tests must
-/// not call it.
+/// Logs when this replica becomes the leader or is repaired, and exits the process when the replica
+/// stops. On SIGTERM, a leader first archives its last writes and transfers leadership. Tests must
+/// not call this.
 ///
 /// # Errors
-/// If signals can't be heard.
+/// If the signal handler cannot be installed.
 pub fn end_process_with<M: RawStateMachine>(
     replica: &Replica<M>,
     archiving: &Archiving<M>,
     options: &ReplicaOptions,
-    state: &'static [&str],
 ) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let (stopping, archiver) = (replica.clone(), archiving.clone());
@@ -46,46 +43,41 @@ pub fn end_process_with<M: RawStateMachine>(
         let _ = stopping.stop().await;
     });
     let (replica, archiving, options) = (replica.clone(), archiving.clone(), options.clone());
+    let runtime = Handle::current();
     thread::spawn(move || {
-        tell_of_leadership(replica.watch_status());
+        runtime.block_on(log_changes(StatusChanges::new(&replica)));
         archiving.stop();
         // This waits until its files are closed.
         let reason = replica.stop().wait().err().or(replica.status().stopped);
-        end(&options, state, &reason.unwrap_or(StopReason::Requested));
+        end(&options, &reason.unwrap_or(StopReason::Requested));
     });
     Ok(())
 }
 
 /// Returns when the replica has stopped.
-fn tell_of_leadership(mut replica: StatusWatch) {
-    let mut leader = None;
-    while let Some(status) = replica.next().wait().ok().filter(|it| it.stopped.is_none()) {
-        if status.leader != leader && status.leader == Some(status.id) {
-            crate::log!("replica {} leads", status.id);
+async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
+    let (mut leader, mut was_repairing) = (None, false);
+    while let Some(status) = changes.next().await {
+        let id = status.id;
+        if status.leader != leader && status.leader == Some(id) {
+            crate::log!("replica {id} leads");
         }
-        leader = status.leader;
+        let repair = status.repair.filter(|it| it.ended.is_none());
+        match &repair {
+            Some(it) if !was_repairing => crate::log!("replica {id} is repairing: {}", it.cause),
+            None if was_repairing => crate::log!("replica {id} is repaired"),
+            _ => {}
+        }
+        (leader, was_repairing) = (status.leader, repair.is_some());
     }
 }
 
-fn end(options: &ReplicaOptions, state: &[&str], reason: &StopReason) {
+fn end(options: &ReplicaOptions, reason: &StopReason) {
     crate::log!("replica {} has stopped: {reason}", options.id);
     if let StopReason::Command { entry, .. } = reason {
         crate::log!("{}", skip::advice(&options.data_dir, *entry));
     }
-    if Damage::of(reason).is_some_and(|damage| options.repair(state, &damage)) {
-        crate::log!("it can't start again: {}", start_again());
-    }
     process::exit(reason.is_failure().into());
-}
-
-/// Runs this program anew in the same process. Returns only if that can't be done.
-fn start_again() -> io::Error {
-    match env::current_exe() {
-        Ok(program) => process::Command::new(program)
-            .args(env::args_os().skip(1))
-            .exec(),
-        Err(error) => error,
-    }
 }
 
 /// Ends the process when its standard input ends.

@@ -22,7 +22,7 @@ pub trait Restorable: RawStateMachine + Sized {
     /// The name with which its group is [started](crate::ReplicaOptions::start).
     const GROUP: &str;
 
-    /// Creates an empty machine whose data directory is `dir`. It must touch nothing outside of that.
+    /// Creates an empty state machine that keeps all of its files in `dir`.
     ///
     /// # Errors
     /// Those of the disk.

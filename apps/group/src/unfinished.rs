@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 
 use little_raft_archive::WorkDir;
 
+use crate::options::STATE_DIR;
+
 const FOLDER: &str = "restoring";
 
 /// The directory in which a restore works. It is removed on drop or interrupt, unless finished.
@@ -70,16 +72,20 @@ impl Unfinished {
 
     /// Creates the directory for the files of the state machine, if it is missing.
     pub fn machine_dir(&self) -> io::Result<PathBuf> {
-        let dir = self.path().join("machine");
+        let dir = self.machine_parent().join(STATE_DIR);
         private().recursive(true).create(&dir)?;
         Ok(dir)
+    }
+
+    fn machine_parent(&self) -> PathBuf {
+        self.path().join("machine")
     }
 
     /// Moves the files of the log and of the machine into the data directory, durably.
     pub fn finish(self) -> Result<(), String> {
         let shown = self.data_dir.display();
         let failed = |error| format!("can't fill {shown}: {error}; empty it, and restore again");
-        let parts = [self.machine_dir().map_err(failed)?, self.log_dir()];
+        let parts = [self.machine_parent(), self.log_dir()];
         move_up(&parts, &self.folder.keep(), &self.data_dir).map_err(failed)
     }
 }

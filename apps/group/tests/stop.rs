@@ -5,12 +5,12 @@ mod address;
 
 use std::process::Command;
 use std::time::Duration;
-use std::{env, io, thread};
+use std::{env, thread};
 
 use apps_group::ReplicaOptions;
 use clap::Parser;
-use little_raft::Context;
-use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::{Context, StateMachine};
+use serde::{Deserialize, Serialize};
 
 /// With this variable, the test is the inner one. Its value is the data directory.
 const INNER: &str = "APPS_GROUP_INNER_TEST";
@@ -21,33 +21,21 @@ struct Options {
     replica: ReplicaOptions,
 }
 
+#[derive(Clone, Serialize, Deserialize)]
 struct Nothing;
 
-impl RawStateMachine for Nothing {
-    type Kind = InMemory;
-    type Command = Bytes;
+impl StateMachine for Nothing {
+    type Command = ();
     type Response = ();
-    type Snapshot = Vec<u8>;
 
-    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
-
-    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn snapshot(&self) -> io::Result<Vec<u8>> {
-        Ok(Vec::new())
-    }
-
-    fn restore(&mut self, _: &mut dyn io::Read) -> io::Result<()> {
-        Ok(())
-    }
+    fn apply(&mut self, (): (), _: &Context) {}
 }
 
 fn stop_a_replica_and_fail(directory: &str) {
     let members = format!("--members=1={}", address::free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
-    let (replica, _) = options.replica.start("test", Nothing).expect("it starts");
+    let started = options.replica.start("test", |it| it.start(|| Nothing));
+    let (replica, _) = started.expect("it starts");
     let _ = replica.stop().wait();
     // A thread that ends the process would do it now.
     thread::sleep(Duration::from_millis(300));

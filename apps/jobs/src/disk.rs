@@ -5,6 +5,8 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use apps_group::ReplicaOptions;
@@ -14,7 +16,7 @@ use little_raft_wal::{Options, RealDisk};
 use tokio::time::sleep;
 
 use crate::machine::{Command, Machine};
-use crate::service::Service;
+use crate::service::{Failure, Service};
 
 /// The size of the log's files. Some are always there for the next entries.
 const SEGMENT_BYTES: u64 = 8 << 20;
@@ -38,19 +40,25 @@ pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machi
 }
 
 /// Replaces the snapshots of each backlog that is gone, as long as the replica runs.
-pub async fn give_back(service: Arc<Service>) {
+pub async fn give_back(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) {
     loop {
         sleep(PAUSE).await;
-        let look = |machine: &Machine| (machine.snapshot_bytes(), machine.jobs.clone());
-        let Ok(found) = service.replica.read_stale(look).await else {
+        let Ok(found) = service.replica.read_stale(|it| it.jobs.bytes()).await else {
             return;
         };
-        let (before, jobs) = found.value;
-        if before > KEPT_BYTES && jobs.bytes() < before / 4 {
-            // A further snapshot needs a further entry. This look replaces the older of the two, and the next look the other. If
-            // something fails, the next look finds the same.
-            let _ = service.propose(Command::Nothing).await;
-            let _ = service.replica.take_snapshot().await;
+        let (peak, bytes) = (peak_bytes.load(Relaxed), found.value);
+        // After a failure the peak is unchanged, so the next round tries again.
+        if peak > KEPT_BYTES && bytes < peak / 4 && replace_snapshots(&service).await.is_ok() {
+            peak_bytes.store(bytes, Relaxed);
         }
     }
+}
+
+/// Replaces both snapshots that the library keeps. Each new snapshot needs a new entry.
+async fn replace_snapshots(service: &Service) -> Result<(), Failure> {
+    for _ in 0..2 {
+        service.propose(Command::Nothing).await?;
+        service.replica.take_snapshot().await?;
+    }
+    Ok(())
 }

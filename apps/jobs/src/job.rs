@@ -24,6 +24,7 @@ pub struct Order {
     /// Jobs with smaller numbers come first.
     pub priority: u32,
     /// Seconds before the job is ready.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub delay: u32,
     /// Seconds that a worker has for the job.
     pub time_to_run: u32,
@@ -81,6 +82,7 @@ pub struct Job {
     /// Where it is.
     pub place: Place,
     /// The counts of its reservations, timeouts and so on.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub history: History,
 }
 
@@ -89,4 +91,9 @@ impl Job {
     pub fn end_of_run(&self, now: Time) -> Time {
         now + Time::from(self.order.time_to_run.max(1)) * SECOND
     }
+}
+
+/// Snapshots contain the name of every field, so omitting default values makes them much smaller.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }

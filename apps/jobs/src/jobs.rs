@@ -14,7 +14,7 @@ use crate::tube::Tube;
 const FORGET_EVERY: u64 = 10_000;
 
 /// The bytes of a job in a snapshot, without its tube and its body.
-const JOB_BYTES: usize = 40;
+const JOB_BYTES: usize = 100;
 
 /// All jobs. To clone them costs the same, however many there are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +27,8 @@ pub struct Jobs {
     deadlines: OrdSet<(Time, Ending)>,
     last_id: u64,
     burials: u64,
+    /// The sum of [`job_bytes`] over all jobs.
+    bytes: usize,
     /// How often a worker's time was over.
     pub timeouts: u64,
     /// Rises when there may be a job for somebody who waits.
@@ -226,6 +228,7 @@ impl Jobs {
     /// Takes a job out, with all that points to it.
     fn take(&mut self, id: u64) -> Option<Job> {
         let job = *self.jobs.remove(&id)?;
+        self.bytes -= job_bytes(&job);
         self.tubes[&job.tube].remove(id, &job);
         if let Some(time) = job.place.deadline() {
             self.deadlines.remove(&(time, Ending::Job(id)));
@@ -238,6 +241,7 @@ impl Jobs {
 
     fn insert(&mut self, id: u64, mut job: Job, place: Place) {
         job.place = place;
+        self.bytes += job_bytes(&job);
         self.tubes[&job.tube].insert(id, &job);
         if let Some(time) = place.deadline() {
             self.deadlines.insert((time, Ending::Job(id)));
@@ -273,11 +277,9 @@ impl Jobs {
         self.last_id
     }
 
-    /// Returns about how many bytes a snapshot has. This looks at every job.
+    /// Returns the approximate size of a snapshot, in bytes.
     pub fn bytes(&self) -> usize {
-        let jobs = self.jobs.values();
-        jobs.map(|job| JOB_BYTES + job.tube.len() + job.body.len())
-            .sum()
+        self.bytes
     }
 
     /// Returns when the first of a client's jobs runs out of time.
@@ -304,6 +306,10 @@ impl Jobs {
         let served = served.filter(|(_, tubes)| tubes.iter().any(|tube| has_job(tube.as_str())));
         served.map(|(at, _)| at).collect()
     }
+}
+
+fn job_bytes(job: &Job) -> usize {
+    JOB_BYTES + job.tube.len() + job.body.len()
 }
 
 fn after(now: Time, delay: u32) -> Place {

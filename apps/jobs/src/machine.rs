@@ -1,15 +1,16 @@
 //! The replicated jobs: commands change them, and everybody who waits hears of it.
 
-use std::io::{self, BufWriter, Read, Write};
+use std::io;
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, SystemTime};
 
-use apps_group::{DiskSpace, Restorable};
+use apps_group::{DiskSpace, Restorable, unix_nanos};
 use bytes::Bytes;
-use little_raft::Context;
-use little_raft::internals::to_unix_nanos;
-use little_raft::raw::{Bytes, Encoding, InMemory, Question, RawStateMachine, Snapshot};
+use little_raft::raw::Question;
+use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -60,13 +61,6 @@ pub enum Command {
     Nothing,
 }
 
-impl Command {
-    /// Returns the bytes for the log.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("every command can be written")
-    }
-}
-
 /// What those who wait want to know.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct News {
@@ -75,98 +69,84 @@ pub struct News {
 }
 
 /// The state machine.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Machine {
     /// The jobs.
     pub jobs: Jobs,
-    /// Answers the other replicas' queries about disk space.
-    pub disk: DiskSpace,
     digest: u64,
-    news: watch::Sender<News>,
-    snapshots: Arc<Sizes>,
+    #[serde(skip)]
+    local: Local,
 }
 
-/// The sizes of the two newest snapshots, in bytes.
-#[derive(Debug, Default)]
-struct Sizes(Mutex<[usize; 2]>);
-
-impl Sizes {
-    fn add(&self, bytes: usize) {
-        let mut sizes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *sizes = [sizes[1], bytes];
-    }
+/// The unreplicated state that a state machine shares with its service. Clones share it too.
+#[derive(Clone, Debug, Default)]
+pub struct Local {
+    /// Answers the other replicas' queries about disk space.
+    pub disk: DiskSpace,
+    /// Wakes the clients that are waiting for a job.
+    pub news: watch::Sender<News>,
+    /// The maximum of [`Jobs::bytes`] since the last reset, which bounds the size of the snapshots.
+    pub peak_bytes: Arc<AtomicUsize>,
 }
 
 impl Machine {
-    /// Returns what tells of news.
-    pub fn news(&self) -> watch::Receiver<News> {
-        self.news.subscribe()
-    }
-
-    /// Returns the size of the larger of the two newest snapshots, which are on the disk.
-    pub fn snapshot_bytes(&self) -> usize {
-        let sizes = &self.snapshots.0;
-        let [older, newer] = *sizes.lock().unwrap_or_else(PoisonError::into_inner);
-        older.max(newer)
+    /// Creates a state machine without jobs.
+    pub fn new(local: Local) -> Self {
+        Self {
+            local,
+            ..Self::default()
+        }
     }
 
     fn publish(&self) {
+        let Self { jobs, local, .. } = self;
+        local.peak_bytes.fetch_max(jobs.bytes(), Ordering::Relaxed);
         let news = News {
-            chances: self.jobs.chances,
+            chances: jobs.chances,
         };
-        self.news
+        local
+            .news
             .send_if_modified(|old| std::mem::replace(old, news) != news);
     }
 }
 
-impl RawStateMachine for Machine {
-    type Kind = InMemory;
-    type Command = Bytes;
+impl StateMachine for Machine {
+    type Command = Command;
     /// A number, or nothing if there is no such job for this client.
     type Response = Option<u64>;
-    type Snapshot = View;
 
-    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    /// Verification would hold two more copies of the backlog in memory, so a test checks the round
+    /// trip instead.
+    const VERIFY_SNAPSHOTS: bool = false;
 
-    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<Option<u64>> {
-        let now = to_unix_nanos(context.time);
+    fn apply(&mut self, command: Command, context: &Context) -> Option<u64> {
+        let now = unix_nanos(context.time);
         self.jobs.advance(now);
-        let command = postcard::from_bytes(&command).ok();
-        let answer = command.and_then(|command| carry_out(&mut self.jobs, now, command));
+        let answer = carry_out(&mut self.jobs, now, command);
         let sum = self.digest.rotate_left(7) ^ answer.unwrap_or(u64::MAX);
         self.digest = sum.wrapping_mul(0x9E37_79B9_7F4A_7C15);
         self.publish();
-        Ok(answer)
+        answer
     }
 
-    fn wake_at(&self) -> Option<Time> {
-        self.jobs.next_deadline()
+    fn wake_at(&self) -> Option<SystemTime> {
+        let deadline = self.jobs.next_deadline()?;
+        Some(SystemTime::UNIX_EPOCH + Duration::from_nanos(deadline))
     }
 
-    fn wake(&mut self, entry: Entry<'_>) {
-        self.jobs.advance(entry.time);
+    fn wake(&mut self, context: &Context) {
+        self.jobs.advance(unix_nanos(context.time));
         self.publish();
     }
 
-    fn snapshot(&self) -> io::Result<View> {
-        Ok(View {
-            jobs: self.jobs.clone(),
-            digest: self.digest,
-            sizes: Arc::clone(&self.snapshots),
-        })
-    }
-
-    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        let mut bytes = Vec::new();
-        snapshot.read_to_end(&mut bytes)?;
-        (self.jobs, self.digest) = postcard::from_bytes(&bytes).map_err(io::Error::other)?;
-        self.snapshots.add(bytes.len());
+    fn restore(&mut self, snapshot: Self) {
+        let local = self.local.clone();
+        *self = Self { local, ..snapshot };
         self.publish();
-        Ok(())
     }
 
     fn answer(&self, question: &Question) -> Bytes {
-        self.disk.answer(question)
+        self.local.disk.answer(question)
     }
 
     fn digest(&self) -> Option<u64> {
@@ -175,28 +155,11 @@ impl RawStateMachine for Machine {
 }
 
 impl Restorable for Machine {
-    const GROUP: &str = "jobs";
+    /// The number rises with the format, so that older data directories are rejected.
+    const GROUP: &str = "jobs-2";
 
     fn create(_: &Path) -> io::Result<Self> {
         Ok(Self::default())
-    }
-}
-
-/// The jobs as they were at one moment.
-#[derive(Debug)]
-pub struct View {
-    jobs: Jobs,
-    digest: u64,
-    /// Gets the size of this snapshot, too.
-    sizes: Arc<Sizes>,
-}
-
-impl Snapshot for View {
-    fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        let out = postcard::to_io(&(&self.jobs, self.digest), BufWriter::new(out));
-        out.map_err(io::Error::other)?.flush()?;
-        self.sizes.add(self.jobs.bytes());
-        Ok(())
     }
 }
 

@@ -79,7 +79,7 @@ fn main() -> ExitCode {
 async fn serve(options: &ReplicaOptions, max_job_size: usize) -> Result<(), Box<dyn Error>> {
     let mut port = Port::new(options.bind().await?)?;
     let service = Service::start(options, max_job_size)?;
-    apps_group::end_process_with(&service.replica, &service.archiving, options, &[])?;
+    apps_group::end_process_with(&service.replica, &service.archiving, options)?;
     loop {
         let (stream, _) = port.accept().await;
         let service = Arc::clone(&service);

@@ -5,7 +5,9 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use apps_group::{Archiving, DiskFull, DiskSpace, ReplicaOptions, Restorable, patiently};
+use apps_group::{
+    Archiving, DiskFull, DiskSpace, ReplicaOptions, Restorable, patiently, unix_nanos,
+};
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError};
 use thiserror::Error;
@@ -16,7 +18,7 @@ use crate::disk;
 use crate::job::{Client, Time};
 use crate::jobs::Jobs;
 use crate::line::Line;
-use crate::machine::{Command, Machine, News};
+use crate::machine::{Command, Local, Machine, News};
 
 /// What all connections share.
 pub struct Service {
@@ -73,23 +75,24 @@ impl Service {
         options: &ReplicaOptions,
         job_bytes_max: usize,
     ) -> Result<Arc<Self>, Box<dyn Error>> {
-        let space = DiskSpace::monitor(&options.data_dir)?;
-        let mut machine = Machine::default();
-        machine.disk = space.clone();
-        let news = machine.news();
-        let (replica, archiving) = options.start_with(Machine::GROUP, machine, |replica| {
-            disk::set(replica, options)
+        let local = Local {
+            disk: DiskSpace::monitor(&options.data_dir)?,
+            ..Local::default()
+        };
+        let shared = local.clone();
+        let (replica, archiving) = options.start(Machine::GROUP, |builder| {
+            disk::set(builder, options).start(move || Machine::new(shared.clone()))
         })?;
-        space.attach(&replica);
+        local.disk.attach(&replica);
         let first = Client {
             replica: options.id,
-            connection: replica.time(),
+            connection: unix_nanos(replica.status().time),
         };
         let service = Arc::new(Self {
             replica,
             archiving,
-            disk: space,
-            news,
+            disk: local.disk,
+            news: local.news.subscribe(),
             line: Line::default(),
             clients: Clients::new(first),
             requests: Mutex::default(),
@@ -97,7 +100,7 @@ impl Service {
             begun: Instant::now(),
         });
         tokio::spawn(Line::serve(Arc::clone(&service)));
-        tokio::spawn(disk::give_back(Arc::clone(&service)));
+        tokio::spawn(disk::give_back(Arc::clone(&service), local.peak_bytes));
         let started = Arc::clone(&service);
         tokio::spawn(async move {
             while started.propose(Command::Start { first }).await.is_err() {
@@ -109,7 +112,7 @@ impl Service {
 
     /// The time by which jobs are due.
     pub fn time(&self) -> Time {
-        self.replica.time()
+        unix_nanos(self.replica.status().time)
     }
 
     /// Changes the jobs.
@@ -117,7 +120,7 @@ impl Service {
     /// # Errors
     /// If the outcome is not known.
     pub async fn propose(&self, command: Command) -> Result<Option<u64>, Failure> {
-        Ok(apps_group::propose(&self.replica, command.to_bytes(), patiently()).await?)
+        Ok(apps_group::propose(&self.replica, command, patiently()).await?)
     }
 
     /// Looks at the newest jobs.

@@ -1,5 +1,6 @@
 //! The jobs in the simulator: replicas crash, messages are lost, and all replicas must have the same jobs.
 
+use little_raft::raw::RawStateMachine;
 use little_raft_sim::{Chance, simulate};
 
 use crate::job::{Client, Order};
@@ -48,7 +49,7 @@ fn command(chance: &mut Chance<'_>) -> Vec<u8> {
         },
         _ => Command::Leave { client },
     };
-    command.to_bytes()
+    (Machine::COMMAND_ENCODING.encode)(&command).unwrap().into()
 }
 
 #[test]

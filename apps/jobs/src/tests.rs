@@ -1,7 +1,12 @@
 //! The jobs, without a group.
 
+use std::sync::atomic::Ordering;
+
+use little_raft::raw::{RawStateMachine, Snapshot};
+
 use crate::job::{Client, Order, Place, SECOND};
 use crate::jobs::Jobs;
+use crate::machine::{Local, Machine};
 
 const ANN: Client = Client {
     replica: 1,
@@ -107,16 +112,54 @@ fn idle_tubes_are_forgotten() {
     assert!(jobs.tube("answer-0").is_none());
 }
 
+fn snapshot(machine: &Machine) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    machine.snapshot().unwrap().write_to(&mut bytes).unwrap();
+    bytes
+}
+
 #[test]
 fn the_size_of_a_snapshot_is_known_roughly() {
-    let mut jobs = Jobs::default();
-    for priority in 0..1_000 {
-        put(&mut jobs, priority, 0);
-    }
-    let bytes = postcard::to_stdvec(&jobs).unwrap().len();
-    let estimate = jobs.bytes();
+    let mut machine = Machine::default();
+    let ids = Vec::from_iter((0..1_000).map(|priority| put(&mut machine.jobs, priority, 0)));
+    let (bytes, estimate) = (snapshot(&machine).len(), machine.jobs.bytes());
     assert!(
-        (bytes / 2..bytes * 2).contains(&estimate),
+        estimate.abs_diff(bytes) < bytes / 4,
         "{estimate} for {bytes}"
     );
+    for id in ids {
+        machine.jobs.delete(ANN, id).unwrap();
+    }
+    assert_eq!(machine.jobs.bytes(), 0);
+}
+
+/// The library does not verify the snapshots of this state machine.
+#[test]
+fn snapshot_round_trips_jobs_in_every_state() {
+    let mut machine = Machine::default();
+    let jobs = &mut machine.jobs;
+    let [reserved, buried, _ready, _delayed] = [0, 0, 0, 5].map(|delay| put(jobs, 0, delay));
+    jobs.reserve_job(0, ANN, reserved).unwrap();
+    jobs.reserve_job(0, BOB, buried).unwrap();
+    jobs.bury(BOB, buried, u32::MAX).unwrap();
+    jobs.pause(0, "paused".to_owned(), u32::MAX);
+    let order = jobs.get(buried).unwrap().order.clone();
+    jobs.put(0, "binary".to_owned(), order, (0..=255).collect());
+
+    let mut restored = Machine::default();
+    restored.restore(&mut &snapshot(&machine)[..]).unwrap();
+    assert_eq!(restored.jobs, machine.jobs);
+}
+
+#[test]
+fn restore_keeps_the_connection_to_the_service() {
+    let mut leader = Machine::default();
+    put(&mut leader.jobs, 0, 0);
+    let local = Local::default();
+    let news = local.news.subscribe();
+    let mut follower = Machine::new(local.clone());
+    follower.restore(&mut &snapshot(&leader)[..]).unwrap();
+    assert!(news.has_changed().unwrap());
+    let peak = local.peak_bytes.load(Ordering::Relaxed);
+    assert_eq!(peak, leader.jobs.bytes());
 }

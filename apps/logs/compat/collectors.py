@@ -109,7 +109,7 @@ def test_memory(replica, directory):
     [count] = query("query", query='sum(count_over_time({source="fluent-bit"} |= "request" [1h]))')["result"]
     assert count["value"][1] == str(LINES), count
     peak = memory(replica)
-    files = f"{directory}/data/lines/*.parquet"
+    files = f"{directory}/data/state/*.parquet"
     size = sum(os.path.getsize(file) for file in glob.glob(files)) >> 20
     # Other programs can read the files, too.
     [(stored,)] = duckdb.sql(f"SELECT count(*) FROM '{files}' WHERE labels LIKE '%fluent-bit%' AND metadata LIKE '%trace_id%'").fetchall()

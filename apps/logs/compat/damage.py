@@ -62,7 +62,7 @@ def main():
 
         subprocess.run(["kill", "-9", str(three.processes[damaged])], check=True)
         time.sleep(0.5)
-        (log / "lines/state").write_text("not what was written")
+        (log / "state/state").write_text("not what was written")
         assert all(lines(port) == expected for port in three.ports())
         assert b"state is damaged" in (log / "members").read_bytes(), "its mark names no second repair"
 

@@ -150,7 +150,7 @@ def main():
         begin = time.monotonic()
         lines, size = fill()
         seconds = time.monotonic() - begin
-        files = glob.glob(f"{directory}/lines/*.parquet")
+        files = glob.glob(f"{directory}/state/*.parquet")
         stored = sum(map(os.path.getsize, files))
         print(f"{lines} lines with {size / 1e9:.1f} GB in {seconds:.0f} s; {len(files)} files with {stored / 1e9:.1f} GB")
         counted = sum(int(number) for series in query(ALL)[0] for _, number in series["values"])

@@ -4,8 +4,8 @@ use std::fmt;
 use std::io::{self, BufReader, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
 use little_raft_wal::{Disk, DiskFile};
@@ -31,12 +31,17 @@ pub fn damaged(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
+/// Whether the [`Files`](crate::files::Files) that a chunk belongs to have been closed. After that,
+/// the chunk's path may refer to a file of a repaired state.
+pub type IsClosed = Arc<RwLock<bool>>;
+
 /// The file of a chunk. Once it isn't needed any more, the last reader removes it.
 pub struct ChunkFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     checksums: Checksums,
     is_removed: AtomicBool,
+    is_closed: IsClosed,
 }
 
 impl fmt::Debug for ChunkFile {
@@ -47,7 +52,9 @@ impl fmt::Debug for ChunkFile {
 
 impl Drop for ChunkFile {
     fn drop(&mut self) {
-        if *self.is_removed.get_mut() {
+        let is_closed = self.is_closed.read();
+        let is_closed = is_closed.unwrap_or_else(PoisonError::into_inner);
+        if *self.is_removed.get_mut() && !*is_closed {
             // If this fails, the next start removes it.
             let _ = self.disk.remove(&self.path);
         }
@@ -56,12 +63,18 @@ impl Drop for ChunkFile {
 
 impl ChunkFile {
     /// Describes a file. It needn't be there yet.
-    pub fn new(disk: Arc<dyn Disk>, path: PathBuf, checksums: Checksums) -> Self {
+    pub fn new(
+        disk: Arc<dyn Disk>,
+        path: PathBuf,
+        checksums: Checksums,
+        is_closed: IsClosed,
+    ) -> Self {
         Self {
             disk,
             path,
             checksums,
             is_removed: AtomicBool::new(false),
+            is_closed,
         }
     }
 

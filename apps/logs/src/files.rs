@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use little_raft_wal::{Disk, DiskLock, RealDisk};
 use serde::{Deserialize, Serialize};
 
-use crate::blocks::{Checksums, ChunkFile, checksums, damaged};
+use crate::blocks::{Checksums, ChunkFile, IsClosed, checksums, damaged};
 use crate::chunk::Content;
 use crate::logs::Logs;
 
@@ -30,6 +30,7 @@ pub struct Files {
     chunks: BTreeMap<u64, Arc<ChunkFile>>,
     /// How many were written since the state was saved.
     unsaved: usize,
+    is_closed: IsClosed,
     /// Another process would remove files that are not saved yet.
     _lock: Box<dyn DiskLock>,
 }
@@ -78,6 +79,7 @@ impl Files {
             generation: 0,
             chunks: BTreeMap::new(),
             unsaved: 0,
+            is_closed: IsClosed::default(),
             _lock: lock,
         };
         let state = match read(&*files.disk, &files.dir.join(STATE)) {
@@ -140,7 +142,8 @@ impl Files {
     fn file(&self, number: u64, checksums: Checksums) -> Arc<ChunkFile> {
         let name = format!("{}-{number}.parquet", self.generation);
         let path = self.dir.join(name);
-        Arc::new(ChunkFile::new(Arc::clone(&self.disk), path, checksums))
+        let (disk, is_closed) = (Arc::clone(&self.disk), Arc::clone(&self.is_closed));
+        Arc::new(ChunkFile::new(disk, path, checksums, is_closed))
     }
 
     /// Writes the content of a chunk. It lasts from the next [`save`](Self::save) on.
@@ -204,5 +207,12 @@ impl Files {
         removed.for_each(|(_, file)| file.remove());
         self.unsaved = 0;
         Ok(())
+    }
+}
+
+impl Drop for Files {
+    fn drop(&mut self) {
+        let is_closed = self.is_closed.write();
+        *is_closed.unwrap_or_else(PoisonError::into_inner) = true;
     }
 }

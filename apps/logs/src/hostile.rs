@@ -14,7 +14,7 @@ use tokio::time::{pause, sleep, timeout};
 
 use crate::body::BODY_BYTES_MAX;
 use crate::http::{Client, line};
-use crate::line::{Batch, Labels, Record, Time};
+use crate::line::{Batch, Labels, Line, Record, Time};
 use crate::logs::{HasLeft, Keep, Logs, SelectError};
 use crate::memory::BUDGET_BYTES;
 use crate::port::Server;
@@ -247,6 +247,20 @@ async fn a_follower_that_reads_nothing_is_disconnected() {
     pause();
     sleep(HOUR).await;
     assert_eq!(client.service.news.receiver_count(), 0);
+}
+
+#[tokio::test]
+async fn tail_is_disconnected_instead_of_skipping_lines() {
+    let client = Client::new();
+    let connection = follow(&client).await;
+    let after_gap = Line {
+        number: 2,
+        labels: Arc::default(),
+        record: Arc::default(),
+    };
+    assert!(client.service.news.send([after_gap].into()).is_ok());
+    pause();
+    assert_eq!(timeout(HOUR, rest(connection)).await.as_deref(), Ok(""));
 }
 
 #[tokio::test]

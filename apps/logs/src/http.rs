@@ -9,15 +9,14 @@ use axum::http::{Request, StatusCode};
 use little_raft::Replica;
 use little_raft::cluster::MemoryCluster;
 use little_raft::storage::MemoryStorage;
-use little_raft_sim::SimDisk;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 use tower::ServiceExt;
 
-use crate::files::Files;
 use crate::logs::Keep;
-use crate::machine::Machine;
+use crate::machine::Local;
 use crate::router;
-use crate::service::Service;
+use crate::service::{Service, open};
 use crate::users::Users;
 
 const HOUR: u64 = 3_600 * 1_000_000_000;
@@ -26,6 +25,7 @@ const HOUR: u64 = 3_600 * 1_000_000_000;
 pub struct Client {
     pub service: Arc<Service>,
     pub router: Router,
+    _dir: TempDir,
 }
 
 impl Client {
@@ -38,17 +38,22 @@ impl Client {
             age: HOUR,
             bytes: 1 << 20,
         };
-        let start = |machine| {
-            let replica = Replica::builder(1).members([(1, "in memory")]);
-            let replica = replica.storage(MemoryStorage::new());
-            let replica = replica.cluster(MemoryCluster::new().link(1));
-            replica.start(machine).map(|it| (it, Archiving::default()))
-        };
-        let files = Files::open(Arc::new(SimDisk::default()), "lines".into());
-        let machine = Machine::new(files.expect("it is empty"));
-        let service = Service::with(machine, keep, start).expect("it needs only memory");
+        let (dir, local) = (tempfile::tempdir().unwrap(), Local::default());
+        let shared = local.clone();
+        let replica = Replica::builder(1)
+            .members([(1, "in memory")])
+            .data_dir(dir.path())
+            .options(|it| it.recorder_bytes = 0)
+            .storage(MemoryStorage::new())
+            .cluster(MemoryCluster::new().link(1))
+            .start_durable(move |dir| Ok(open(dir)?.with_local(shared.clone())));
+        let service = Service::new((replica.unwrap(), Archiving::default()), local, keep);
         let router = router(Arc::clone(&service), users);
-        Self { service, router }
+        Self {
+            service,
+            router,
+            _dir: dir,
+        }
     }
 
     pub async fn ask(&self, request: Request<Body>) -> (StatusCode, String) {

@@ -3,13 +3,12 @@
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use apps_group::DiskSpace;
+use apps_group::{DiskSpace, unix_nanos};
 use bytes::Bytes;
 use little_raft::Context;
-use little_raft::internals::to_unix_nanos;
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, Question,
-    RawStateMachine, Snapshot,
+    Durable, DurableStateMachine, Encoding, LibraryState, Position, Question, RawStateMachine,
+    Snapshot,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
@@ -56,15 +55,32 @@ pub struct Pushed {
 pub struct Machine {
     /// The lines.
     pub logs: Logs,
-    /// Answers the other replicas' queries about disk space.
-    pub disk: DiskSpace,
+    local: Local,
     files: Files,
     /// Whether a command has removed lines without adding any. Only a save frees their space.
     has_shrunk: bool,
     saved: (Position, LibraryState),
     /// The files of the state before the one that was restored, if that is not saved yet.
     replaced: Option<Vec<Arc<ChunkFile>>>,
-    news: broadcast::Sender<Arc<[Line]>>,
+}
+
+/// The unreplicated state that a state machine shares with its service. It outlives the state
+/// machine, which is reopened after a repair.
+#[derive(Clone)]
+pub struct Local {
+    /// Answers the other replicas' queries about disk space.
+    pub disk: DiskSpace,
+    /// Publishes new lines.
+    pub news: broadcast::Sender<Arc<[Line]>>,
+}
+
+impl Default for Local {
+    fn default() -> Self {
+        Self {
+            disk: DiskSpace::default(),
+            news: broadcast::Sender::new(NEWS),
+        }
+    }
 }
 
 impl Machine {
@@ -77,18 +93,17 @@ impl Machine {
         });
         Self {
             logs: state.map(|state| state.logs).unwrap_or_default(),
-            disk: DiskSpace::default(),
+            local: Local::default(),
             files,
             has_shrunk: false,
             saved: saved.unwrap_or_default(),
             replaced: None,
-            news: broadcast::Sender::new(NEWS),
         }
     }
 
-    /// Returns what tells of new lines.
-    pub fn news(&self) -> broadcast::Sender<Arc<[Line]>> {
-        self.news.clone()
+    /// Connects the state machine to a service.
+    pub fn with_local(self, local: Local) -> Self {
+        Self { local, ..self }
     }
 }
 
@@ -98,13 +113,17 @@ impl RawStateMachine for Machine {
     type Response = Pushed;
     type Snapshot = View;
 
+    /// A serialized [`Push`]. Decoding allocates every line of up to 16 MiB, which is too expensive
+    /// to repeat for each proposal.
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<Pushed> {
-        let now = to_unix_nanos(context.time);
-        let Ok(push) = postcard::from_bytes::<Push>(&command) else {
-            return Ok(Pushed::default());
-        };
+        let now = unix_nanos(context.time);
+        // A newer version may be able to decode it, so skipping it would make replicas diverge.
+        let push: Push = postcard::from_bytes(&command).map_err(|error| {
+            let text = format!("cannot decode the command, so an upgrade is needed: {error}");
+            io::Error::new(io::ErrorKind::Unsupported, text)
+        })?;
         let size = self.logs.size();
         let (mut added, mut rejected_batch) = (Vec::new(), None);
         for (index, mut batch) in push.batches.into_iter().enumerate() {
@@ -120,7 +139,7 @@ impl RawStateMachine for Machine {
         self.has_shrunk |= added.is_empty() && self.logs.size() < size;
         if !added.is_empty() {
             // Perhaps nobody follows.
-            let _ = self.news.send(Arc::clone(&added));
+            let _ = self.local.news.send(Arc::clone(&added));
         }
         Ok(Pushed {
             lines: added.len() as u64,
@@ -144,7 +163,7 @@ impl RawStateMachine for Machine {
     }
 
     fn answer(&self, question: &Question) -> Bytes {
-        self.disk.answer(question)
+        self.local.disk.answer(question)
     }
 
     fn digest(&self) -> Option<u64> {

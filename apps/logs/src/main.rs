@@ -176,12 +176,7 @@ async fn serve(
     let listener = options.bind().await?;
     let address = listener.local_addr()?;
     let service = Service::start(options, keep)?;
-    apps_group::end_process_with(
-        &service.replica,
-        &service.archiving,
-        options,
-        &[service::LINES],
-    )?;
+    apps_group::end_process_with(&service.replica, &service.archiving, options)?;
     let has_login = users.is_some();
     let server = Server {
         is_relp_local: has_login,

@@ -41,9 +41,10 @@ pub async fn serve(
         let mut permit = service.memory.permit();
         let frames = timeout(SILENCE_MAX, read_together(&mut stream, &mut permit)).await??;
         let lines = frames.iter().filter(|frame| frame.command == "syslog");
+        let now = service.time();
         let batches: Vec<_> = lines
             .clone()
-            .map(|frame| syslog::batch(&frame.data, service.time()))
+            .map(|frame| syslog::batch(&frame.data, now))
             .collect();
         if !batches.is_empty() {
             // Without an acknowledgement, the sender connects again and repeats them.

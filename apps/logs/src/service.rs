@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, Started, patiently};
+use apps_group::{
+    Archiving, DiskSpace, ReplicaOptions, Restorable, Started, patiently, unix_nanos,
+};
 use little_raft::Replica;
-use little_raft::error::{ProposeError, ReadError, StartError};
+use little_raft::error::{ProposeError, ReadError, StartError, StorageError};
 use little_raft::status::Status;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
@@ -20,13 +22,13 @@ use crate::body::BODY_BYTES_MAX;
 use crate::files::{FORMAT, Files};
 use crate::line::{Batch, Line, Time};
 use crate::logs::{HasLeft, Keep, Logs};
-use crate::machine::{Machine, Push, Pushed};
+use crate::machine::{Local, Machine, Push, Pushed};
 use crate::memory::MemoryBudget;
 use crate::refusal::Refusal;
 use crate::tenant::Tenants;
 
-/// The folder with the state, within the data directory.
-pub const LINES: &str = "lines";
+/// The entries of the data directory in which earlier versions kept the state.
+const OLD_FILES: &[&str] = &["lines"];
 /// The number of requests that read lines at a time. Each may have a chunk in memory.
 const READERS_MAX: usize = 4;
 /// The number of small requests that are decoded at a time.
@@ -56,8 +58,16 @@ impl Restorable for Machine {
     const GROUP: &str = FORMAT;
 
     fn create(dir: &Path) -> io::Result<Self> {
-        Files::open_real(dir.join(LINES)).map(Self::new)
+        Files::open_real(dir.to_owned()).map(Self::new)
     }
+}
+
+/// Opens the state in `dir`. Only corruption is reported as [`StorageError::Damaged`].
+pub fn open(dir: &Path) -> Result<Machine, StorageError> {
+    Machine::create(dir).map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => StorageError::Damaged(error.to_string().into()),
+        _ => error.into(),
+    })
 }
 
 impl Service {
@@ -66,9 +76,14 @@ impl Service {
     /// # Errors
     /// If it can't start.
     pub fn start(options: &ReplicaOptions, keep: Keep) -> Result<Arc<Self>, Box<dyn Error>> {
-        let disk = DiskSpace::monitor(&options.data_dir)?;
-        let service = loop {
-            match Self::try_start(options, keep, &disk) {
+        let local = Local {
+            disk: DiskSpace::monitor(&options.data_dir)?,
+            ..Local::default()
+        };
+        let started = loop {
+            let local = local.clone();
+            let factory = move |dir: &Path| Ok(open(dir)?.with_local(local.clone()));
+            match options.start_durable(Machine::GROUP, OLD_FILES, factory) {
                 // A snapshot that was received before the restart must be restored first.
                 Err(error) if error.downcast_ref().is_some_and(is_disk_full) => {
                     apps_group::log!("startup is waiting for disk space: {error}");
@@ -77,24 +92,10 @@ impl Service {
                 started => break started?,
             }
         };
-        disk.attach(&service.replica);
+        let service = Self::new(started, local, keep);
+        service.disk.attach(&service.replica);
         tokio::spawn(Arc::clone(&service).expire_while_full());
         Ok(service)
-    }
-
-    fn try_start(
-        options: &ReplicaOptions,
-        keep: Keep,
-        disk: &DiskSpace,
-    ) -> Result<Arc<Self>, Box<dyn Error>> {
-        let open = || Files::open_real(options.data_dir.join(LINES));
-        let is_damage = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
-        let files = options.open_or_repair(&[LINES], open, is_damage)?;
-        let mut machine = Machine::new(files);
-        machine.disk = disk.clone();
-        Self::with(machine, keep, |machine| {
-            options.start(Machine::GROUP, machine)
-        })
     }
 
     /// Applies retention while new lines are rejected, because it only runs as part of a push.
@@ -109,18 +110,10 @@ impl Service {
         }
     }
 
-    /// Shares the replica that `start` starts.
-    ///
-    /// # Errors
-    /// If it can't start.
-    pub fn with<E>(
-        machine: Machine,
-        keep: Keep,
-        start: impl FnOnce(Machine) -> Result<Started<Machine>, E>,
-    ) -> Result<Arc<Self>, E> {
-        let (news, disk) = (machine.news(), machine.disk.clone());
-        let (replica, archiving) = start(machine)?;
-        Ok(Arc::new(Self {
+    /// Creates the service for a started replica, whose state machine shares `local`.
+    pub fn new((replica, archiving): Started<Machine>, local: Local, keep: Keep) -> Arc<Self> {
+        let Local { disk, news } = local;
+        Arc::new(Self {
             replica,
             archiving,
             disk,
@@ -129,7 +122,7 @@ impl Service {
             keep,
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             decoders: Arc::new(Semaphore::new(BODY_BYTES_MAX)),
-        }))
+        })
     }
 
     /// Returns what the replica knows of itself and the group.
@@ -139,7 +132,7 @@ impl Service {
 
     /// The group's time.
     pub fn time(&self) -> Time {
-        self.replica.time()
+        unix_nanos(self.status().time)
     }
 
     /// Removes from a batch what can't be taken. Returns nothing if all can.
@@ -173,7 +166,7 @@ impl Service {
     /// # Errors
     /// If the outcome is not known. The same command can then be sent again.
     pub async fn push(&self, command: Vec<u8>) -> Result<Pushed, ProposeError> {
-        let proposed = self.replica.propose_with(command, patiently());
+        let proposed = self.replica.propose_with(command.into(), patiently());
         Ok(proposed.await?.response)
     }
 

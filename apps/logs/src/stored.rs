@@ -1,18 +1,24 @@
 //! The lines on a disk, without a group.
 
-use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::SystemTime;
+use std::{fs, io};
 
 use little_raft::Context;
-use little_raft::raw::{Bytes, LibraryState, Position, RawStateMachine, Snapshot};
+use little_raft::error::StorageError;
+use little_raft::raw::{
+    Bytes, DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot,
+};
 use little_raft_sim::SimDisk;
+use little_raft_wal::Disk;
 
 use crate::files::Files;
 use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::{Keep, SelectError};
 use crate::machine::{Machine, Push, SAVE_EVERY};
+use crate::service;
 
 fn open(disk: &SimDisk) -> Machine {
     let files = Files::open(Arc::new(disk.clone()), "lines".into());
@@ -45,10 +51,9 @@ fn added(machine: &mut Machine, index: u64, bytes: u64) -> u64 {
             bytes,
         },
     };
-    let position = Position::new(index, 1);
-    machine
-        .apply(Entry::new(position, 0, &push.to_bytes().into()))
-        .lines
+    let context = Context::new(index, SystemTime::UNIX_EPOCH);
+    let pushed = machine.apply(push.to_bytes().into(), &context);
+    pushed.unwrap().lines
 }
 
 /// Ends a batch of entries. It is saved if there were many, and here are many between two indices.
@@ -90,7 +95,7 @@ fn a_replica_goes_on_with_its_files() {
     drop(machine);
 
     let mut machine = open(&disk);
-    let (position, library) = machine.durable().expect("it is durable");
+    let (position, library) = machine.durable();
     assert_eq!(
         (position.index, &library.0[..]),
         (SAVE_EVERY, &b"library"[..])
@@ -258,4 +263,42 @@ fn damage_is_noticed() {
     disk.change(&PathBuf::from("lines/state"), |bytes| bytes[20] ^= 1);
     let opened = Files::open(Arc::new(disk.clone()), "lines".into());
     assert!(opened.is_err_and(|error| error.to_string().contains("state is damaged")));
+}
+
+#[test]
+fn undecodable_command_pauses_applying() {
+    let context = Context::new(1, SystemTime::UNIX_EPOCH);
+    let applied = open(&SimDisk::default()).apply(Bytes::from_static(&[255; 3]), &context);
+    assert_eq!(applied.unwrap_err().kind(), io::ErrorKind::Unsupported);
+}
+
+#[test]
+fn only_corruption_is_reported_as_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || service::open(dir.path());
+    let machine = open().unwrap();
+    assert!(matches!(open(), Err(StorageError::Fatal(_))), "locked");
+    drop(machine);
+    fs::write(dir.path().join("state"), "not what was written").unwrap();
+    assert!(matches!(open(), Err(StorageError::Damaged(_))));
+}
+
+#[test]
+fn reader_of_a_closed_state_removes_no_file_of_the_repaired_state() {
+    let disk = SimDisk::default();
+    let mut machine = open(&disk);
+    push(&mut machine, 1, 10_000);
+    commit(&mut machine, 1);
+    let reader = machine.logs.clone();
+    // Retention removes the first chunk, but the reader still holds it.
+    push(&mut machine, 2, 0);
+    commit(&mut machine, 2);
+    drop(machine);
+
+    disk.remove("lines/state".as_ref()).unwrap();
+    let mut repaired = open(&disk);
+    push(&mut repaired, 1, 10_000);
+    commit(&mut repaired, 1);
+    drop(reader);
+    assert_eq!(mail(&repaired).unwrap().len(), 2);
 }

@@ -29,7 +29,7 @@ class Group:
         assert self.replicas[replica].wait() == 0
 
     def files(self, replica, pattern):
-        files = list(pathlib.Path(self.directory, str(replica)).glob(pattern))
+        files = list(pathlib.Path(self.directory, str(replica), "state").glob(pattern))
         assert files, pattern
         return files
 

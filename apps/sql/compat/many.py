@@ -101,7 +101,7 @@ def return_after_long(directory, replicas, leader):
     Connection(PORT + away).send("GET", f"/dev/{NAMES[1]}/file")
     replicas[away].terminate()
     replicas[away].wait()
-    files = lambda: set(pathlib.Path(directory, str(away), "databases").glob("*.sqlite"))
+    files = lambda: set(pathlib.Path(directory, str(away), "state/databases").glob("*.sqlite"))
     before = files()
     for _ in range(200):
         connection.execute(NAMES[2], "UPDATE owner SET name = randomblob(1000000)")
@@ -125,7 +125,7 @@ def add_member(directory, replicas):
     # Alone, it can't fetch what it lacks.
     for replica in [1, 2, 3]:
         replicas[replica].kill()
-    assert len(list(pathlib.Path(directory, "4", "databases").glob("customer-*.sqlite"))) == COUNT
+    assert len(list(pathlib.Path(directory, "4", "state/databases").glob("customer-*.sqlite"))) == COUNT
     replicas[1].wait()
     replicas[1] = serve("sql", PORT, directory, 1, [1, 2, 3])
     leader_among([PORT + 1, PORT + 4])

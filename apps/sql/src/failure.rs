@@ -156,6 +156,7 @@ impl From<PagesError> for Failure {
             PagesError::Sqlite(error) => error.into(),
             PagesError::File(error) => Self::new("SQLITE_IOERR", error.to_string()),
             PagesError::Overtaken => Self::overtaken(),
+            PagesError::Closed => Self::no_leader(error),
             PagesError::Damaged(finding) => {
                 let text = format!(
                     "this database is damaged on the replica that was asked ({finding}), and is fetched again from another one; \

@@ -22,7 +22,6 @@ use apps_group::{
 use clap::Parser;
 use tokio::runtime;
 
-use crate::files::directory;
 use crate::http::{Site, SiteOptions, connections};
 use crate::past::ExportOptions;
 use crate::service::Service;
@@ -104,12 +103,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     // This raises the limit of open files, which says how many databases stay open.
     let port = Port::new(listener)?;
     let service = Service::start(&options.replica)?;
-    apps_group::end_process_with(
-        &service.replica,
-        &service.archiving,
-        &options.replica,
-        &directory::STATE,
-    )?;
+    apps_group::end_process_with(&service.replica, &service.archiving, &options.replica)?;
     let (has_login, domain) = (token.is_some(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host

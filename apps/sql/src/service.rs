@@ -4,28 +4,30 @@ use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, patiently};
+use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, StatusChanges, patiently};
 use little_raft::Replica;
 use little_raft::cluster::ReplicaId;
 use little_raft::error::{ProposeError, ReadError};
-use little_raft::status::StatusWatch;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::files::directory::STATE;
+use crate::files::directory::{CATALOG, DATABASES};
 use crate::files::open::{Change, OpenFile};
-use crate::files::pages::{Page, PagesError};
+use crate::files::pages::Page;
 use crate::files::turns::{Turn, lock};
 use crate::state::catalog::Record;
 use crate::state::command::{Action, Command, NewPages, Outcome};
-use crate::state::machine::{Machine, Shared};
+use crate::state::factory::Factory;
+use crate::state::machine::{Local, Machine, Shared};
 use crate::state::receipts::Receipt;
 use crate::state::staged::Progress;
 
 /// One entry of the log has at most so many pages: 4 MB.
 const PAGES_MAX: usize = 1_000;
+/// The entries of the data directory in which earlier versions kept the state.
+const OLD_FILES: &[&str] = &[DATABASES, CATALOG, "database.sqlite"];
 
 /// A term and its leader, if this replica knows one.
 pub type Leadership = Option<(u64, ReplicaId)>;
@@ -41,8 +43,10 @@ pub struct Service {
     pub archiving: Archiving<Machine>,
     /// Decides whether there is space for new data.
     pub disk: DiskSpace,
-    /// Its state.
-    pub state: Arc<Shared>,
+    /// The state that survives a repair.
+    pub local: Arc<Local>,
+    /// Changes when the state machine is reopened. See [`state`](Self::state).
+    pub reopened: watch::Receiver<Option<Arc<Shared>>>,
     /// The present term and its leader.
     pub leadership: watch::Receiver<Leadership>,
     /// Changes that were committed here. One can have the transactions of many clients.
@@ -62,22 +66,28 @@ impl Service {
     /// If it can't start.
     pub fn start(options: &ReplicaOptions) -> Result<Arc<Self>, Box<dyn Error>> {
         let disk = DiskSpace::monitor(&options.data_dir)?;
-        let open = || Machine::open(&options.data_dir);
-        let mut machine = options.open_or_repair(&STATE, open, PagesError::is_damage)?;
-        machine.disk = disk.clone();
-        let state = Arc::clone(&machine.shared);
-        let (replica, archiving) = options.start(Machine::GROUP, machine)?;
+        let local = Arc::new(Local {
+            disk: disk.clone(),
+            ..Local::default()
+        });
+        let (current, reopened) = watch::channel(None);
+        let factory = Factory {
+            local: Arc::clone(&local),
+            current,
+        };
+        let (replica, archiving) =
+            options.start_durable(Machine::GROUP, OLD_FILES, move |dir| factory.open(dir))?;
         disk.attach(&replica);
-        state.databases.look_after()?;
         let (sender, leadership) = watch::channel(None);
-        tokio::spawn(follow_leadership(replica.watch_status(), sender));
+        tokio::spawn(follow_leadership(StatusChanges::new(&replica), sender));
         let (readers, waiting) = mpsc::unbounded_channel();
         tokio::spawn(pass_barriers(replica.clone(), waiting));
         Ok(Arc::new(Self {
             replica,
             archiving,
             disk,
-            state,
+            local,
+            reopened,
             leadership,
             commits: AtomicU64::default(),
             conflicts: AtomicU64::default(),
@@ -87,18 +97,27 @@ impl Service {
         }))
     }
 
+    /// Returns the state of the current state machine. A repair replaces it, so don't keep it
+    /// beyond one request.
+    pub fn state(&self) -> Arc<Shared> {
+        let state = self.reopened.borrow().clone();
+        state.expect("a started replica has opened its state machine")
+    }
+
     /// Returns the database of this name, as far as this replica has applied the log.
     pub fn find(&self, name: &str) -> Option<(Arc<Database>, Record)> {
-        let record = *lock(&self.state.catalog).databases.get(name)?;
-        Some((self.state.databases.get(record.id)?, record))
+        let state = self.state();
+        let record = *lock(&state.catalog).databases.get(name)?;
+        Some((state.databases.get(record.id)?, record))
     }
 
     /// Returns the state and the settings of a database.
     ///
     /// # Errors
-    /// If it was deleted.
+    /// If it was deleted, or a repair has closed it.
     pub fn record(&self, database: &Database) -> Result<Record, Failure> {
-        let record = lock(&self.state.catalog).get(&database.name, database.id);
+        let record = lock(&self.state().catalog).get(&database.name, database.id);
+        database.check_current()?;
         record.ok_or_else(|| Failure::missing(&database.name))
     }
 
@@ -182,7 +201,7 @@ impl Service {
             }
             let count = next.len() as u32;
             let stage = Action::Stage(staged, next).into();
-            self.propose(&stage, term).map_err(Failure::no_leader)?;
+            self.propose(stage, term).map_err(Failure::no_leader)?;
             staged.pages += count;
         };
         let action = Action::Change(NewPages {
@@ -193,7 +212,7 @@ impl Service {
             staged,
             pages: last,
         });
-        self.carry_out(&Command { action, receipts }, term)?;
+        self.carry_out(Command { action, receipts }, term)?;
         self.commits.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
@@ -202,7 +221,7 @@ impl Service {
     ///
     /// # Errors
     /// If it is refused, or the outcome is not known.
-    pub fn carry_out(&self, command: &Command, term: Option<u64>) -> Result<(), Failure> {
+    pub fn carry_out(&self, command: Command, term: Option<u64>) -> Result<(), Failure> {
         if matches!(command.action, Action::Create(..) | Action::Fork(..)) {
             self.disk.admit()?;
         }
@@ -223,9 +242,9 @@ impl Service {
         }
     }
 
-    fn propose(&self, command: &Command, term: Option<u64>) -> Result<Outcome, ProposeError> {
+    fn propose(&self, command: Command, term: Option<u64>) -> Result<Outcome, ProposeError> {
         let options = term.map_or(patiently(), |term| patiently().in_term(term));
-        let proposed = apps_group::propose(&self.replica, command.to_bytes(), options);
+        let proposed = apps_group::propose(&self.replica, command, options);
         self.runtime.block_on(proposed)
     }
 }
@@ -241,8 +260,11 @@ async fn pass_barriers(replica: Replica<Machine>, mut waiting: mpsc::UnboundedRe
     }
 }
 
-async fn follow_leadership(mut replica: StatusWatch, leadership: watch::Sender<Leadership>) {
-    while let Ok(status) = replica.next().await {
+async fn follow_leadership(
+    mut changes: StatusChanges<Machine>,
+    leadership: watch::Sender<Leadership>,
+) {
+    while let Some(status) = changes.next().await {
         leadership.send_replace(status.leader.map(|leader| (status.term, leader)));
     }
 }

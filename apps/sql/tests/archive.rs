@@ -100,7 +100,7 @@ fn one_database_goes_back_while_another_takes_writes() {
 }
 
 fn scratch_files(group: &Archived) -> usize {
-    let files = fs::read_dir(group.path("1")).expect("it is there");
+    let files = fs::read_dir(group.path("1/state")).expect("it is there");
     let is_scratch = |name: &str| name.starts_with("replay-");
     let names = files.flatten().map(|it| it.file_name());
     names.filter(|it| is_scratch(&it.to_string_lossy())).count()
@@ -110,7 +110,7 @@ fn scratch_files(group: &Archived) -> usize {
 fn a_deleted_database_comes_back_with_its_limits_and_as_a_file() {
     let group = Archived::new(SQL, 1);
     // A crash has left this.
-    fs::create_dir_all(group.path("1/replay-0/databases")).expect("it is made");
+    fs::create_dir_all(group.path("1/state/replay-0/databases")).expect("it is made");
     let sql = &group.start(&[])[0];
     assert_eq!(scratch_files(&group), 0);
     create(sql, "ada");

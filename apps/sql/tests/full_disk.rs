@@ -62,7 +62,7 @@ fn cluster_survives_full_disks() {
 
     // Deleting a database frees its files.
     let has_files = |disk: &Disk| {
-        let files = disk.data_dir().join("databases").read_dir();
+        let files = disk.data_dir().join("state/databases").read_dir();
         files.unwrap().next().is_some()
     };
     cluster.disks.iter().for_each(Disk::fill);

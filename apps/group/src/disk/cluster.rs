@@ -27,7 +27,7 @@ const FULL: &[u8] = b"full";
 pub(super) type Reports = HashMap<ReplicaId, Instant>;
 
 impl DiskSpace {
-    /// Answers another replica's query. Call this from [`StateMachine::answer`].
+    /// Answers another replica's query. Call this from [`RawStateMachine::answer`].
     pub fn answer(&self, question: &Question) -> Bytes {
         match question.question == FULL {
             true => self.reports().insert(question.from, Instant::now()),

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use crate::files::copy::RunningCopy;
 use crate::files::databases::Common;
@@ -132,6 +133,7 @@ impl Database {
     /// # Errors
     /// If it is damaged, and those of the disk.
     pub fn open(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
+        let _permit = self.common.gate.enter()?;
         let mut open = lock(&self.open);
         let (stored, expected) = (self.stored(), self.expected());
         if let Some(damage) = stored.damage() {
@@ -171,6 +173,22 @@ impl Database {
         let mut open = lock(&self.open);
         open.take_if(|file| Arc::strong_count(file) == 1);
         open.is_none()
+    }
+
+    /// Checks that the state machine that owns this database still exists.
+    ///
+    /// # Errors
+    /// If it was dropped.
+    pub fn check_current(&self) -> Result<(), PagesError> {
+        self.common.gate.check()
+    }
+
+    /// Aborts all readers, and closes the file once its last user has released it.
+    pub fn close(&self) {
+        let file = lock(&self.open).take();
+        if let Some(file) = file {
+            file.pool.abort_readers(Duration::ZERO);
+        }
     }
 
     /// Releases unused WAL space if the database is open.
@@ -222,6 +240,7 @@ impl Database {
     /// # Errors
     /// If these don't lead to the state of the log, and those of the disk. The old file stays then.
     pub fn install(&self, new: NewFile) -> Result<(), PagesError> {
+        let _permit = self.common.gate.enter()?;
         let mut missed = lock(&self.missed);
         if self.index().is_some_and(|index| index >= new.stamp.index) {
             return Ok(());

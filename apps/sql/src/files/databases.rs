@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::files::database::Database;
 use crate::files::directory::{DATABASES, files_that_begin};
+use crate::files::gate::Gate;
 use crate::files::pages::PagesError;
 use crate::files::stored::{FileName, StoredFile};
 use crate::files::turns::lock;
@@ -41,6 +42,8 @@ pub struct Databases {
 pub struct Common {
     /// The replica's directory.
     pub directory: PathBuf,
+    /// Guards the access to the files.
+    pub gate: Arc<Gate>,
     on_damage: Arc<Notify>,
     open: Mutex<VecDeque<Weak<Database>>>,
     open_max: usize,
@@ -55,6 +58,7 @@ impl Databases {
         let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let common = Arc::new(Common {
             directory: directory.to_owned(),
+            gate: Arc::default(),
             on_damage: Arc::default(),
             open: Mutex::default(),
             open_max: OPEN_MAX.min(files_max / FILES_EACH) as usize,
@@ -95,6 +99,24 @@ impl Databases {
         };
         thread::Builder::new().name(name.into()).spawn(repeat)?;
         Ok(())
+    }
+
+    /// Returns the gate that guards the files.
+    pub fn gate(&self) -> Arc<Gate> {
+        Arc::clone(&self.common.gate)
+    }
+
+    /// Closes all files permanently, and waits for the requests that still use one.
+    pub fn close(&self) {
+        self.common.gate.close();
+        while self.common.gate.is_in_use() {
+            // Deleted databases may still be open, but are only in this list.
+            let open = std::mem::take(&mut *lock(&self.common.open));
+            for database in open.iter().filter_map(Weak::upgrade).chain(self.all()) {
+                database.close();
+            }
+            thread::sleep(CLOSING_INTERVAL);
+        }
     }
 
     /// Releases unused WAL space. Closed databases have no WAL.
@@ -179,7 +201,7 @@ fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
         Ok(())
     });
     match verified {
-        Err(PagesError::Damaged(_)) => Ok(()),
+        Err(PagesError::Damaged(_) | PagesError::Closed) => Ok(()),
         other => other,
     }
 }
@@ -187,8 +209,8 @@ fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
 impl Common {
     /// Returns what is remembered of a file that is new here.
     pub fn stored_file(&self, name: FileName) -> Arc<StoredFile> {
-        let on_damage = Arc::clone(&self.on_damage);
-        Arc::new(StoredFile::new(&self.directory, name, on_damage))
+        let (gate, on_damage) = (Arc::clone(&self.gate), Arc::clone(&self.on_damage));
+        Arc::new(StoredFile::new(&self.directory, name, gate, on_damage))
     }
 
     /// Notes an open database. To close one takes flushes, so the caller does that only if the thread for it falls behind.

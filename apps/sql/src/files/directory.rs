@@ -12,8 +12,6 @@ use tempfile::NamedTempFile;
 pub const DATABASES: &str = "databases";
 /// The file that says which databases there are, and where a restart begins.
 pub const CATALOG: &str = "catalog";
-/// The files of the state, in the order in which they are given up. Databases without their catalog are refused.
-pub const STATE: [&str; 2] = [DATABASES, CATALOG];
 /// The beginning of the names of files with staged pages.
 pub const STAGED: &str = "staged-";
 /// The beginning of the names of files that are uploaded, copied or fetched.

@@ -8,6 +8,7 @@ pub mod database;
 pub mod databases;
 pub mod directory;
 pub mod frames;
+pub mod gate;
 pub mod header;
 pub mod new_file;
 pub mod open;

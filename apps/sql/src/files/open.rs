@@ -14,6 +14,7 @@ use std::time::Instant;
 use rusqlite::Connection;
 
 use crate::files::frames::Frames;
+use crate::files::gate::Permit;
 use crate::files::header::{self, HEADER_BYTES};
 use crate::files::pages::{self, Page, PagesError, Stamp, checksum_with, count, numbers, write};
 use crate::files::preimages::Preimages;
@@ -53,6 +54,7 @@ pub struct OpenFile {
     schema_version: AtomicU64,
     /// The file's path, hashes and damage. They stay when this is closed.
     pub stored: Arc<StoredFile>,
+    _permit: Permit,
 }
 
 /// Its lock is held during each change.
@@ -68,6 +70,7 @@ impl OpenFile {
     /// # Errors
     /// If the file is missing, can't be read, or has a damaged header.
     pub fn open(stored: Arc<StoredFile>) -> Result<Self, PagesError> {
+        let permit = stored.gate.enter()?;
         let plain = open_plain(&stored.path)?;
         let connection = connect(&stored.path)?;
         let stamp = Stamp::read(&connection)?;
@@ -85,6 +88,7 @@ impl OpenFile {
             plain: Mutex::new(plain),
             schema_version: AtomicU64::default(),
             stored,
+            _permit: permit,
         })
     }
 

@@ -53,6 +53,9 @@ pub enum PagesError {
     /// The database has changed since a transaction began.
     #[error("another transaction was committed first")]
     Overtaken,
+    /// The state machine that owned the database was dropped.
+    #[error("the replica is being repaired or stopped")]
+    Closed,
 }
 
 impl PagesError {

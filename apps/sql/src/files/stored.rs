@@ -13,6 +13,7 @@ use std::time::Instant;
 use tokio::sync::Notify;
 
 use crate::files::directory::{DATABASES, beside};
+use crate::files::gate::Gate;
 use crate::files::pages::PagesError;
 
 /// The name of a database's file.
@@ -58,6 +59,8 @@ pub struct StoredFile {
     pub hashes: Mutex<Vec<u64>>,
     /// When all pages were last compared with their checksum.
     pub verified_at: Mutex<Option<Instant>>,
+    /// Guards the access to its path.
+    pub gate: Arc<Gate>,
     damage: OnceLock<String>,
     on_damage: Arc<Notify>,
     is_obsolete: AtomicBool,
@@ -65,13 +68,14 @@ pub struct StoredFile {
 
 impl StoredFile {
     /// Touches no file. `on_damage` is told when damage is found.
-    pub fn new(directory: &Path, name: FileName, on_damage: Arc<Notify>) -> Self {
+    pub fn new(directory: &Path, name: FileName, gate: Arc<Gate>, on_damage: Arc<Notify>) -> Self {
         Self {
             path: name.path(directory),
             name,
             index: AtomicU64::default(),
             hashes: Mutex::default(),
             verified_at: Mutex::default(),
+            gate,
             damage: OnceLock::new(),
             on_damage,
             is_obsolete: AtomicBool::default(),
@@ -119,7 +123,10 @@ impl StoredFile {
 
 impl Drop for StoredFile {
     fn drop(&mut self) {
-        if *self.is_obsolete.get_mut() {
+        // If the gate is closed, the next state machine finds and removes the file.
+        if *self.is_obsolete.get_mut()
+            && let Ok(_permit) = self.gate.enter()
+        {
             self.remove();
         }
     }

@@ -67,6 +67,8 @@ impl View {
     /// # Errors
     /// If it is missing, and those of SQLite.
     pub fn page(&self, number: u32) -> Result<Page, PagesError> {
+        // A long download must not delay a repair.
+        self.file.stored.gate.check()?;
         let current = Page::read(&self.connection, number).map_err(PagesError::from);
         // A change saves a page before it commits, so this finds any page that was read too late.
         let original = lock(&self.preimages).get(number)?;

@@ -119,7 +119,7 @@ fn wal_shrinks_once_its_readers_are_gone() {
         assert_eq!(code(&mut database.session(), REWRITE), None);
     }
     // Readers are not disturbed below the limit.
-    database.service.state.databases.shrink_wals();
+    database.service.state().databases.shrink_wals();
     assert_eq!(ask(&mut reader, "SELECT count(*) FROM t"), Ok(vec![0]));
     assert!(wal_bytes(&database) > 8 << 20);
     drop(reader);
@@ -127,7 +127,7 @@ fn wal_shrinks_once_its_readers_are_gone() {
     let start = Instant::now();
     while wal_bytes(&database) > 0 {
         assert!(start.elapsed() < Duration::from_secs(60));
-        database.service.state.databases.shrink_wals();
+        database.service.state().databases.shrink_wals();
     }
 }
 
@@ -139,7 +139,7 @@ fn shrinking_does_not_invalidate_a_current_snapshot() {
     for sql in [insert, "BEGIN", "SELECT count(*) FROM t"] {
         assert_eq!(code(&mut session, sql), None);
     }
-    database.service.state.databases.shrink_wals();
+    database.service.state().databases.shrink_wals();
     for sql in ["INSERT INTO t VALUES (1)", "COMMIT"] {
         assert_eq!(code(&mut session, sql), None);
     }

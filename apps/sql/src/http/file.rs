@@ -70,7 +70,8 @@ pub async fn load(
 ) -> Result<StatusCode, Failure> {
     let permit = Arc::clone(&database.traffic.upload).try_acquire_owned();
     let permit = permit.map_err(|_| Failure::busy("another file is being uploaded"))?;
-    let directory = site.service.state.databases.directory();
+    let state = site.service.state();
+    let directory = state.databases.directory();
     let file = create_unfinished(directory)?;
     let limit = site.service.record(&database)?.settings.bytes_max;
     receive(body, &file, |length| check_room(length, limit, directory)).await?;

@@ -48,6 +48,6 @@ pub async fn for_follower(
 }
 
 fn access_digest(site: &Site) -> Vec<u8> {
-    let digest = lock(&site.service.state.catalog).access_digest();
+    let digest = lock(&site.service.state().catalog).access_digest();
     digest.to_le_bytes().into()
 }

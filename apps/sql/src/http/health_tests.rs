@@ -89,6 +89,6 @@ fn follower_is_ready_only_if_it_can_forward_requests() {
     wait_until(|| health(router) == 200);
     // It cannot authorize requests for a database that it has not seen.
     let create = Action::Create("new".to_owned(), NewSettings::default());
-    leader.carry_out(&create.into(), None).unwrap();
+    leader.carry_out(create.into(), None).unwrap();
     assert_eq!(health(router), 503);
 }

@@ -165,7 +165,7 @@ impl Pending {
 
     /// Returns `None` if the call has done nothing, and never will.
     async fn answer_at(&self, leader: ReplicaId, term: u64) -> Option<Response> {
-        let awaited = self.site.service.state.receipts.expect();
+        let awaited = self.site.service.local.receipts.expect();
         let sent = tokio::select! {
             biased;
             sent = self.send(leader, term, awaited.call) => sent,

@@ -65,13 +65,13 @@ pub struct Description {
 
 /// Describes all databases, by their names.
 pub fn describe_all(service: &Service) -> Vec<Description> {
-    let records = lock(&service.state.catalog).databases.clone();
+    let records = lock(&service.state().catalog).databases.clone();
     let describe = |(name, record)| describe(service, name, &record);
     records.into_iter().filter_map(describe).collect()
 }
 
 fn describe(service: &Service, name: String, record: &Record) -> Option<Description> {
-    let database = service.state.databases.get(record.id)?;
+    let database = service.state().databases.get(record.id)?;
     let (statistics, settings) = (&database.traffic.statistics, record.settings);
     Some(Description {
         name,
@@ -181,7 +181,7 @@ pub async fn fork(
         .service
         .find(&name)
         .ok_or_else(|| Failure::missing(&name))?;
-    if free_bytes(site.service.state.databases.directory())? < record.bytes() + SPARE_BYTES {
+    if free_bytes(site.service.state().databases.directory())? < record.bytes() + SPARE_BYTES {
         let text = "the leader's disk has no room for a copy of the database";
         return Err(Failure::new("SQLITE_FULL", text));
     }
@@ -191,7 +191,7 @@ pub async fn fork(
 
 fn carry_out(service: &Service, action: Action, origin: Origin) -> Result<(), Failure> {
     let receipts = Vec::from_iter(origin.receipt(Some(Bytes::new())));
-    service.carry_out(&Command { action, receipts }, origin.term)
+    service.carry_out(Command { action, receipts }, origin.term)
 }
 
 fn config(body: &[u8]) -> Result<Config, Failure> {

@@ -45,7 +45,7 @@ pub enum Unanswered {
 /// Tells all replicas the port of this one.
 pub async fn announce(service: Arc<Service>, port: u16) {
     let replica = &service.replica;
-    let command = Command::from(Action::Listen(replica.id().0, port)).to_bytes();
+    let command = Command::from(Action::Listen(replica.id().0, port));
     while replica
         .propose_with(command.clone(), patiently())
         .await
@@ -72,7 +72,7 @@ impl Peers {
 
     /// The host is the one at which the replicas reach each other.
     fn address(&self, id: ReplicaId) -> Option<String> {
-        let port = *lock(&self.service.state.catalog).ports.get(&id.0)?;
+        let port = *lock(&self.service.state().catalog).ports.get(&id.0)?;
         let members = self.service.replica.status().members;
         let member = members.iter().find(|member| member.id == id)?;
         Some(format!("{}:{port}", member.address.rsplit_once(':')?.0))

@@ -13,7 +13,7 @@ use little_raft::cluster::ReplicaId;
 use rand::seq::SliceRandom;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::files::database::Database;
 use crate::files::new_file::NewFile;
@@ -44,7 +44,7 @@ pub fn start(site: &Arc<Site>) {
     };
     // A replica that doesn't answer gets everything.
     let ask = Box::new(move |recipient| ask(recipient).unwrap_or_default());
-    site.service.state.ask_inventory.get_or_init(|| ask);
+    site.service.local.ask_inventory.get_or_init(|| ask);
 }
 
 async fn ask_inventory(site: &Site, replica: ReplicaId) -> Option<Inventory> {
@@ -58,7 +58,7 @@ pub async fn inventory(
     Path(cluster): Path<u64>,
 ) -> Result<Json<Inventory>, StatusCode> {
     check_group(&site, cluster)?;
-    Ok(Json(snapshot::inventory(&site.service.state.databases)))
+    Ok(Json(snapshot::inventory(&site.service.state().databases)))
 }
 
 /// Sends a database, if this replica has it whole, and with all changes up to `index`.
@@ -69,7 +69,7 @@ pub async fn send(
     check_group(&site, cluster)?;
     // The replica that asks may have applied an entry before this one. Without a leader, what is here may still be enough.
     drop(timeout(PATIENCE / 2, site.service.barrier()).await);
-    let database = site.service.state.databases.get(id);
+    let database = site.service.state().databases.get(id);
     let database = database.filter(|it| it.expected().index >= index);
     let view = spawn_blocking(move || database?.open().and_then(View::open).ok()).await;
     let view = view.ok().flatten().ok_or(StatusCode::NOT_FOUND)?;
@@ -83,17 +83,19 @@ pub fn check_group(site: &Site, cluster: u64) -> Result<(), StatusCode> {
 }
 
 async fn keep_repairing(site: Arc<Site>) {
-    let databases = &site.service.state.databases;
+    let mut reopened = site.service.reopened.clone();
     loop {
+        let databases = Arc::clone(&site.service.state().databases);
         let mut damaged = databases.all();
         damaged.retain(|it| it.index().is_none() && site.service.record(it).is_ok());
         let mut is_whole = true;
         for database in damaged {
             is_whole &= repair(&site, &database).await;
         }
-        match is_whole {
-            true => databases.damage_found().await,
-            false => drop(timeout(PAUSE, databases.damage_found()).await),
+        tokio::select! {
+            () = databases.damage_found() => {}
+            Ok(()) = reopened.changed() => {}
+            () = sleep(PAUSE), if !is_whole => {}
         }
     }
 }
@@ -128,7 +130,8 @@ async fn repair(site: &Arc<Site>, database: &Arc<Database>) -> bool {
 fn fetch(site: &Site, database: &Database, from: ReplicaId) -> Result<(), AnyError> {
     let path = format!("databases/{}/{}", database.id, database.begin_repair());
     let body = Handle::current().block_on(timeout(PATIENCE, site.peers.get(from, &path)))??;
-    let directory = site.service.state.databases.directory();
+    let state = site.service.state();
+    let directory = state.databases.directory();
     let new = NewFile::receive(directory, &mut BodyReader::from(body))?;
     Ok(database.install(new)?)
 }

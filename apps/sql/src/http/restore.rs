@@ -99,7 +99,8 @@ fn fetch(service: &Service, name: &str, at: SystemTime) -> Result<PastDatabase, 
     let text = "this group has no archive, so it has no earlier moments; start its replicas with --archive-url";
     let archive = service.archiving.flushed();
     let archive = archive.ok_or_else(|| Failure::new("NO_ARCHIVE", text))?;
-    let directory = service.state.databases.directory();
+    let state = service.state();
+    let directory = state.databases.directory();
     if free_bytes(directory)? < bytes_of_all(service) + SPARE_BYTES {
         let text = "the leader's disk has no room to replay all databases; use `sql export` on another machine, and upload its file";
         return Err(Failure::new("SQLITE_FULL", text));
@@ -111,7 +112,8 @@ fn fetch(service: &Service, name: &str, at: SystemTime) -> Result<PastDatabase, 
 }
 
 fn bytes_of_all(service: &Service) -> u64 {
-    let catalog = lock(&service.state.catalog);
+    let state = service.state();
+    let catalog = lock(&state.catalog);
     catalog.databases.values().map(Record::bytes).sum()
 }
 
@@ -132,7 +134,7 @@ fn create(
     // The receipt has no answer. So a replica that has passed the call on neither repeats it, nor takes the empty database for a success.
     let receipts = Vec::from_iter(origin.receipt(None));
     let action = Action::Create(name.clone(), settings);
-    service.carry_out(&Command { action, receipts }, origin.term)?;
+    service.carry_out(Command { action, receipts }, origin.term)?;
     let (database, _) = service.find(&name).ok_or_else(|| Failure::missing(&name))?;
     let filled = upload::replace(service, &database, past.file, caller);
     filled.map_err(|failure| take_back(service, name, failure))
@@ -143,7 +145,7 @@ fn take_back(service: &Service, name: String, failure: Failure) -> Failure {
     // A client may have written to it already.
     let is_empty = (service.find(&name)).is_some_and(|(_, record)| record.stamp.index == 0);
     let delete = Command::from(Action::Delete(name.clone()));
-    if is_empty && service.carry_out(&delete, None).is_ok() {
+    if is_empty && service.carry_out(delete, None).is_ok() {
         return failure;
     }
     let text = format!(

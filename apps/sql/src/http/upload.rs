@@ -35,7 +35,8 @@ pub fn replace(
     caller: Caller,
 ) -> Result<(), Failure> {
     service.disk.admit()?;
-    let directory = service.state.databases.directory();
+    let state = service.state();
+    let directory = state.databases.directory();
     let (file, count) = with_our_pages(file, directory, caller.clone())?;
     if count > service.record(database)?.settings.count_max() {
         let text = "the file is larger than this database may be";
@@ -68,7 +69,8 @@ pub fn replace(
             // The replicas may still be writing. The checksum says whether they did.
             let begun = Instant::now();
             while service.catch_up().is_err() && begun.elapsed() < PATIENCE {}
-            match service.record(database)?.stamp.checksum == checksum {
+            let record = service.record(database);
+            match record.is_ok_and(|it| it.stamp.checksum == checksum) {
                 true => Ok(()),
                 false => Err(failure),
             }

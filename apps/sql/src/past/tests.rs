@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use apps_group::{RestoreOptions, patiently};
 use little_raft::Context;
-use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::raw::{Encoding, InMemory, RawStateMachine};
 use little_raft_archive::{Archive, Archiver, Moment, Settings};
 use tempfile::TempDir;
 
@@ -30,16 +30,16 @@ struct Held(Arc<Mutex<Replica>>, mpsc::Sender<mpsc::Sender<()>>);
 
 impl RawStateMachine for Held {
     type Kind = InMemory;
-    type Command = Bytes;
+    type Command = Command;
     type Response = bool;
     type Snapshot = Snapshot;
 
-    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const COMMAND_ENCODING: Encoding<Command> = Command::ENCODING;
 
-    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<bool> {
+    fn apply(&mut self, command: Command, context: &Context) -> io::Result<bool> {
         let mut files = lock(&self.0);
         files.index = context.index - 1;
-        Ok(files.apply_bytes(command.to_vec()))
+        Ok(files.apply_command(command))
     }
 
     fn snapshot(&self) -> io::Result<Snapshot> {
@@ -74,8 +74,9 @@ impl Group {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
-        let started =
-            options_in(&dir.path().join("data")).start("sql", Held(files.clone(), sender));
+        let shared = Arc::clone(&files);
+        let factory = move || Held(Arc::clone(&shared), sender.clone());
+        let started = options_in(&dir.path().join("data")).start("sql", |it| it.start(factory));
         let archive = Archive::open(&format!("{}/archive", dir.path().display()));
         let mut group = Self {
             hold: None,
@@ -104,7 +105,7 @@ impl Group {
     }
 
     fn apply(&self, action: Action) {
-        let command = Command::from(action).to_bytes();
+        let command = Command::from(action);
         let proposed = self.replica.propose_with(command, patiently());
         assert!(proposed.wait().expect("it is committed").response);
     }

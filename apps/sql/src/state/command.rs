@@ -1,15 +1,17 @@
 //! The commands of the log.
 
+use std::io;
+
+use little_raft::raw::Encoding;
 use serde::{Deserialize, Serialize};
 
 use crate::files::pages::Page;
 use crate::state::catalog::NewSettings;
-use crate::state::former;
 use crate::state::receipts::Receipt;
 use crate::state::staged::Progress;
 
-/// The first byte of each command. Those of the program with one database begin with 0 or 1.
-const VERSION: u8 = 2;
+/// The first byte of each command, which identifies its format.
+const FORMAT: u8 = 2;
 
 /// A command of the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -79,16 +81,26 @@ impl From<Action> for Command {
 }
 
 impl Command {
-    /// Returns the bytes for the log.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![VERSION]).expect("every command can be written")
-    }
+    /// The encoding in the log. Decoding only copies the pages, so it is cheap.
+    pub const ENCODING: Encoding<Self> = Encoding {
+        encode: |command| {
+            let bytes = postcard::to_extend(command, vec![FORMAT]);
+            bytes.map(Into::into).map_err(io::Error::other)
+        },
+        decode: |bytes| match bytes.split_first() {
+            Some((&FORMAT, rest)) => postcard::from_bytes(rest).map_err(io::Error::other),
+            _ => Err(io::Error::other("unknown command format")),
+        },
+    };
 
-    /// Returns `None` if the bytes are no command.
-    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        match bytes.split_first()? {
-            (&VERSION, rest) => postcard::from_bytes(rest).ok(),
-            _ => former::action(bytes).map(Self::from),
-        }
+    /// Returns the size of its pages and responses, which is nearly its size in the log.
+    pub fn payload_bytes(&self) -> usize {
+        let pages = match &self.action {
+            Action::Stage(_, pages) | Action::Change(NewPages { pages, .. }) => &pages[..],
+            _ => &[],
+        };
+        let answers = self.receipts.iter().filter_map(|it| it.answer.as_ref());
+        let payloads = pages.iter().map(|page| &page.content).chain(answers);
+        payloads.map(|bytes| bytes.len()).sum()
     }
 }

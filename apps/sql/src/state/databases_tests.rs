@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use little_raft::cluster::ReplicaId;
-use little_raft::raw::{LibraryState, Position, RawStateMachine, Snapshot};
+use little_raft::raw::{DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot};
 
 use crate::files::new_file::NewFile;
 use crate::files::pages::PAGE_BYTES;
@@ -66,7 +66,7 @@ impl Leader {
     /// Returns a snapshot at the present entry, of which nothing is read yet.
     fn snapshot(&self, recipient: Inventory) -> (u64, impl Snapshot + use<>) {
         let ask = Box::new(move |_| recipient.clone());
-        assert!(self.0.machine.shared.ask_inventory.set(ask).is_ok());
+        assert!(self.0.machine.local.ask_inventory.set(ask).is_ok());
         (
             self.0.index,
             self.0.machine.snapshot_for(ReplicaId(2)).expect("a view"),
@@ -280,13 +280,13 @@ fn a_damaged_snapshot_changes_nothing() {
 #[test]
 fn a_receipt_counts_only_if_its_change_is_made() {
     let mut replica = Replica::new();
-    let shared = replica.machine.shared.clone();
-    let calls = [(); 3].map(|()| shared.receipts.expect());
+    let local = replica.machine.local.clone();
+    let calls = [(); 3].map(|()| local.receipts.expect());
     let action = small(replica.write(TABLE));
     for awaited in &calls[..2] {
         let (call, answer) = (awaited.call, Some("done".into()));
         let (action, receipts) = (action.clone(), vec![Receipt { call, answer }]);
-        replica.apply_bytes(Command { action, receipts }.to_bytes());
+        replica.apply_command(Command { action, receipts });
     }
     assert_eq!(calls[0].found(), Found::Answer("done".into()));
     assert_eq!(calls[1].found(), Found::Nothing);

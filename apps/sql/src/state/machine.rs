@@ -6,23 +6,23 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use apps_group::DiskSpace;
+use apps_group::{DiskSpace, unix_nanos};
 use bytes::Bytes;
 use little_raft::Context;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, Question,
-    RawStateMachine, Stager,
+    Durable, DurableStateMachine, Encoding, LibraryState, Position, Question, RawStateMachine,
+    Stager,
 };
 
 use crate::files::databases::Databases;
 use crate::files::directory;
+use crate::files::gate::Gate;
 use crate::files::pages::{self, Page, PagesError, Stamp, numbers};
 use crate::files::turns::lock;
 use crate::state::catalog::{Catalog, NewSettings, Record, is_name};
 use crate::state::command::{Action, Command, NewPages, Outcome};
 use crate::state::flusher::{Flushed, Flusher};
-use crate::state::former;
 use crate::state::receipts::Receipts;
 use crate::state::snapshot::{Head, Inventory, Receiver, Snapshot};
 use crate::state::staged::{Progress, Staged};
@@ -38,6 +38,14 @@ pub struct Shared {
     pub catalog: Mutex<Catalog>,
     /// The files.
     pub databases: Arc<Databases>,
+}
+
+/// The unreplicated state that a state machine shares with its service. It outlives the state
+/// machine, which is reopened after a repair.
+#[derive(Default)]
+pub struct Local {
+    /// Answers the other replicas' queries about disk space.
+    pub disk: DiskSpace,
     /// The calls that were passed to a leader.
     pub receipts: Receipts,
     /// Asks another replica what it has. Until this is set, snapshots have all databases.
@@ -48,15 +56,24 @@ pub struct Shared {
 pub struct Machine {
     /// The parts that clients look at.
     pub shared: Arc<Shared>,
-    /// Answers the other replicas' queries about disk space.
-    pub disk: DiskSpace,
+    /// The parts that outlive it.
+    pub local: Arc<Local>,
     staged: Staged,
     flusher: Flusher,
-    applied: u64,
+    /// Declared after `flusher`, whose last flush may still remove files.
+    _gate: CloseOnDrop,
     /// The index at which the last flush began, and the bytes of the commands since.
     unflushed: (u64, usize),
     /// Files or a received snapshot are removed after the next flush.
     is_flush_due: bool,
+}
+
+struct CloseOnDrop(Arc<Gate>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.close();
+    }
 }
 
 impl Machine {
@@ -67,7 +84,6 @@ impl Machine {
     pub fn open(directory: &Path) -> Result<Self, PagesError> {
         pages::check_build()?;
         directory::prepare(directory)?;
-        former::take_over(directory)?;
         let databases = Arc::new(Databases::find(directory)?);
         let flushed = match Flushed::read(directory)? {
             Some(flushed) => flushed,
@@ -86,26 +102,23 @@ impl Machine {
         }
         expect_all(&databases, &flushed.catalog);
         Ok(Self {
-            disk: DiskSpace::default(),
+            local: Arc::default(),
             staged: Staged::open(directory, flushed.staged)?,
             flusher: Flusher::start(Arc::clone(&databases), &flushed)?,
-            applied: flushed.position.0,
+            _gate: CloseOnDrop(databases.gate()),
             unflushed: (flushed.position.0, 0),
             is_flush_due: false,
             shared: Arc::new(Shared {
                 catalog: Mutex::new(flushed.catalog),
                 databases,
-                receipts: Receipts::default(),
-                ask_inventory: OnceLock::new(),
             }),
         })
     }
 
     /// After an error, the same action can be carried out again.
-    fn carry_out(&mut self, entry: Entry<'_>, action: Action) -> Result<Outcome, PagesError> {
-        let index = entry.position.index;
+    fn carry_out(&mut self, index: u64, now: u64, action: Action) -> Result<Outcome, PagesError> {
         Ok(match action {
-            Action::Stage(progress, pages) => self.stage(entry.time, progress, &pages)?,
+            Action::Stage(progress, pages) => self.stage(now, progress, &pages)?,
             Action::Change(change) => self.change(index, &change)?,
             Action::Create(name, settings) => {
                 self.add(name, Record::empty(index), settings, None)?
@@ -279,32 +292,21 @@ fn expect_all(databases: &Databases, catalog: &Catalog) {
 
 impl RawStateMachine for Machine {
     type Kind = Durable;
-    type Command = Bytes;
+    type Command = Command;
     type Response = Outcome;
     type Snapshot = Snapshot;
 
-    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const COMMAND_ENCODING: Encoding<Command> = Command::ENCODING;
 
-    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<Outcome> {
-        Ok(unreachable!("the library calls `try_apply`"))
-    }
-
-    fn try_apply(&mut self, entry: Entry<'_>) -> io::Result<Outcome> {
-        self.applied = entry.position.index;
-        self.unflushed.1 += entry.command.len();
-        let Some(Command { action, receipts }) = Command::from_bytes(entry.command) else {
-            return Ok(Outcome::Invalid("it can't be read"));
-        };
-        if entry
-            .time
-            .saturating_sub(lock(&self.shared.catalog).staged_at)
-            > STAGED_FOR
-        {
+    fn apply(&mut self, command: Command, context: &Context) -> io::Result<Outcome> {
+        self.unflushed.1 += command.payload_bytes();
+        let now = unix_nanos(context.time);
+        if now.saturating_sub(lock(&self.shared.catalog).staged_at) > STAGED_FOR {
             self.forget_staged();
         }
-        let outcome = self.carry_out(entry, action)?;
+        let outcome = self.carry_out(context.index, now, command.action)?;
         if outcome == Outcome::Made {
-            self.shared.receipts.note(receipts);
+            self.local.receipts.note(command.receipts);
         }
         Ok(outcome)
     }
@@ -313,25 +315,16 @@ impl RawStateMachine for Machine {
         Ok(self.snapshot_with(Box::new(Inventory::new)))
     }
 
-    /// The files are compared with the catalog, so this covers them, too. With one database, it is the digest of the former program.
+    /// The files are compared with the catalog, so this covers them, too.
     fn digest(&self) -> Option<u64> {
         let catalog = lock(&self.shared.catalog);
         let part = |it: &Record| it.stamp.checksum.wrapping_mul(2 * it.id + 1);
-        let digest = catalog
-            .databases
-            .values()
-            .map(part)
-            .fold(0, u64::wrapping_add);
-        // A catalog that was made from the former program's file may be ahead of the log.
-        let is_ahead = catalog
-            .databases
-            .values()
-            .any(|it| it.stamp.index > self.applied);
-        (!is_ahead).then_some(digest)
+        let parts = catalog.databases.values().map(part);
+        Some(parts.fold(0, u64::wrapping_add))
     }
 
     fn answer(&self, question: &Question) -> Bytes {
-        self.disk.answer(question)
+        self.local.disk.answer(question)
     }
 
     /// The files have arrived before. A database whose file is gone by now is found damaged, and is fetched again.
@@ -340,7 +333,7 @@ impl RawStateMachine for Machine {
         self.staged = Staged::open(self.shared.databases.directory(), head.staged)?;
         expect_all(&self.shared.databases, &head.catalog);
         *lock(&self.shared.catalog) = head.catalog;
-        self.shared.receipts.note_gap();
+        self.local.receipts.note_gap();
         self.is_flush_due = true;
         Ok(())
     }
@@ -348,7 +341,6 @@ impl RawStateMachine for Machine {
 
 impl DurableStateMachine for Machine {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        self.applied = upto.index;
         let (since, bytes) = self.unflushed;
         let is_much = upto.index >= since + FLUSH_EVERY.0 || bytes >= FLUSH_EVERY.1;
         if is_much || self.is_flush_due {
@@ -373,8 +365,8 @@ impl DurableStateMachine for Machine {
     }
 
     fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Snapshot> {
-        let shared = Arc::clone(&self.shared);
-        let ask = move || shared.ask_inventory.get().map(|ask| ask(recipient));
+        let local = Arc::clone(&self.local);
+        let ask = move || local.ask_inventory.get().map(|ask| ask(recipient));
         Ok(self.snapshot_with(Box::new(move || ask().unwrap_or_default())))
     }
 }

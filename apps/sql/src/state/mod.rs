@@ -7,8 +7,10 @@ pub mod catalog;
 pub mod command;
 #[cfg(test)]
 mod databases_tests;
+pub mod factory;
+#[cfg(test)]
+mod factory_tests;
 mod flusher;
-mod former;
 pub mod machine;
 pub mod receipts;
 pub mod snapshot;

@@ -5,10 +5,11 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use apps_group::Restorable;
 use little_raft::Context;
-use little_raft::raw::{Bytes, LibraryState, Position, RawStateMachine};
+use little_raft::raw::{Bytes, DurableStateMachine, LibraryState, Position, RawStateMachine};
 use rusqlite::Connection;
 use rusqlite::types::Value;
 use tempfile::TempDir;
@@ -39,7 +40,7 @@ impl Replica {
 
     pub fn open(dir: TempDir) -> Self {
         let machine = Machine::open(dir.path()).expect("it opens");
-        let index = machine.durable().expect("it is durable").0.index;
+        let index = machine.durable().0.index;
         Self {
             machine,
             dir,
@@ -48,13 +49,13 @@ impl Replica {
     }
 
     pub fn apply(&mut self, action: &Action) -> bool {
-        self.apply_bytes(Command::from(action.clone()).to_bytes())
+        self.apply_command(action.clone().into())
     }
 
-    pub fn apply_bytes(&mut self, command: Vec<u8>) -> bool {
+    pub fn apply_command(&mut self, command: Command) -> bool {
+        let outcome = self.try_apply(command);
         self.index += 1;
-        let (position, bytes) = (Position::new(self.index, 1), Bytes::from(command));
-        let outcome = self.machine.try_apply(Entry::new(position, 0, &bytes));
+        let position = Position::new(self.index, 1);
         let is_made = outcome.expect("it is applied") == Outcome::Made;
         let committed = self.machine.commit(position, &LibraryState::default());
         committed.expect("it is written");
@@ -63,9 +64,14 @@ impl Replica {
 
     /// Returns the error of an action that must fail as the next entry.
     fn apply_error(&mut self, action: &Action) -> io::Error {
-        let command = Command::from(action.clone()).to_bytes().into();
-        let entry = Entry::new(Position::new(self.index + 1, 1), 0, &command);
-        self.machine.try_apply(entry).expect_err("it fails")
+        self.try_apply(action.clone().into()).expect_err("it fails")
+    }
+
+    fn try_apply(&mut self, command: Command) -> io::Result<Outcome> {
+        let context = Context::new(self.index + 1, SystemTime::UNIX_EPOCH);
+        let encoding = Machine::COMMAND_ENCODING;
+        let command = (encoding.decode)(&(encoding.encode)(&command)?)?;
+        self.machine.apply(command, &context)
     }
 
     pub fn database(&self, name: &str) -> Arc<Database> {
@@ -413,7 +419,6 @@ fn an_invalid_command_is_refused_also_after_a_restart() {
         for (number, command) in invalid.iter().enumerate() {
             assert!(!replica.apply(command), "command {number}");
         }
-        assert!(!replica.apply_bytes(vec![255; 3]));
         assert_eq!(*lock(&replica.machine.shared.catalog), catalog);
         assert!(replica.apply(&small(right.clone())));
         assert_eq!(replica.dump(), ["a: [[Integer(1)]]", "b: []"]);
@@ -539,42 +544,20 @@ fn only_the_owner_can_read_the_files() {
 }
 
 #[test]
-fn the_data_and_the_log_of_the_former_program_are_read() {
-    // Its file began as SQLite creates one.
-    let dir = tempfile::tempdir().expect("a directory");
-    let old = Connection::open(dir.path().join("database.sqlite")).expect("it is created");
-    old.execute_batch("PRAGMA journal_mode = WAL")
-        .expect("it is written");
-    assert_eq!(Page::read(&old, 1), Ok(Some(Page::of_empty_database())));
-    drop(old);
+fn empty_database_matches_the_one_that_sqlite_creates() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = Connection::open(dir.path().join("empty.sqlite")).unwrap();
+    file.execute_batch("PRAGMA journal_mode = WAL").unwrap();
+    assert_eq!(Page::read(&file, 1), Ok(Some(Page::of_empty_database())));
+}
 
-    let mut former = Replica::new();
-    let log = [
-        "CREATE TABLE a (x)",
-        "INSERT INTO a VALUES (1)",
-        "INSERT INTO a VALUES (2)",
-    ]
-    .map(|sql| {
-        // The file has the first two changes, and the position is before both.
-        let backup = dir.path().join("database.sqlite");
-        former
-            .client()
-            .execute_batch("PRAGMA wal_checkpoint")
-            .expect("it is written");
-        fs::copy(former.path(DEFAULT), backup).expect("it is copied");
-        let Change {
-            base,
-            checksum,
-            pages,
-        } = former.write(sql);
-        let command = (1_u8, base, checksum, Progress::default(), pages);
-        let command = postcard::to_stdvec(&command).expect("it is written");
-        assert!(former.apply_bytes(command.clone()));
-        command
-    });
-    fs::write(dir.path().join("position"), [0; 7]).expect("it is written");
-    let mut replica = Replica::open(dir);
-    assert_eq!(replica.dump(), ["a: [[Integer(1)]]"]);
-    assert_eq!(log.map(|it| replica.apply_bytes(it)), [false, false, true]);
-    assert_eq!(replica.restart(|_| {}).dump(), former.dump());
+#[test]
+fn unknown_commands_do_not_decode() {
+    let encoding = Machine::COMMAND_ENCODING;
+    let valid = (encoding.encode)(&Action::Listen(1, 1).into()).unwrap();
+    let other_format = [&[valid[0] + 1], &valid[1..]].concat();
+    let other_action = vec![valid[0], 99, 0];
+    for bytes in [Vec::new(), other_format, other_action] {
+        assert!((encoding.decode)(&Bytes::from(bytes)).is_err());
+    }
 }

@@ -30,6 +30,7 @@ use crate::statements::change::{begin, take};
 use crate::statements::client::Client;
 use crate::statements::hrana::Statements;
 use crate::statements::session::{Freshness, Session};
+use crate::statements::streams::Streams;
 
 /// A group of one replica. It has the table `t (x)`.
 pub struct Database {
@@ -299,7 +300,7 @@ fn a_committed_table_is_found_before_the_replica_has_applied_it() {
     // This lock keeps the replica from applying.
     let lock = Connection::open(&database.file().stored.path).expect("it opens");
     lock.execute_batch("BEGIN IMMEDIATE").expect("it locks");
-    let _proposed = service.replica.propose(command.to_bytes());
+    let _proposed = service.replica.propose(command);
     while service.replica.status().committed <= service.replica.status().applied {
         thread::yield_now();
     }
@@ -433,4 +434,16 @@ fn a_page_that_rots_while_the_replica_runs_is_no_fault_of_the_statement() {
     rotted.expect("it is written");
     let read = code(&mut database.session(), "SELECT x FROM t");
     assert_eq!(read, Some("DATABASE_DAMAGED"));
+}
+
+#[test]
+fn idle_transaction_does_not_survive_its_state_machine() {
+    let (database, streams) = (Database::new(), Streams::new(10));
+    let mut session = database.session();
+    ask(&mut session, "BEGIN").unwrap();
+    ask(&mut session, "SELECT x FROM t").unwrap();
+    let baton = streams.put(session).unwrap();
+    database.service.replica.stop().wait().unwrap();
+    let resumed = streams.take(&baton, database.default().id);
+    assert_eq!(resumed.err().map(|it| it.code), Some("STREAM_EXPIRED"));
 }

@@ -28,6 +28,13 @@ struct Waiting {
     since: Instant,
 }
 
+impl Waiting {
+    /// A session does not survive a repair, which waits for it to close its file.
+    fn is_current(&self) -> bool {
+        self.session.database.check_current().is_ok()
+    }
+}
+
 impl Streams {
     /// Creates a place for at most `count_max` sessions, and half as many of one database.
     pub fn new(count_max: usize) -> Self {
@@ -46,7 +53,7 @@ impl Streams {
                 if stream.since.elapsed() > TURN && stream.session.writes() {
                     stream.session.give_up();
                 }
-                stream.since.elapsed() < PATIENCE
+                stream.since.elapsed() < PATIENCE && stream.is_current()
             });
         }
     }
@@ -63,7 +70,7 @@ impl Streams {
     pub fn take(&self, baton: &str, database: u64) -> Result<Session, Failure> {
         let waiting = lock(&self.waiting).remove(baton);
         // The caller's token was checked for this database only.
-        let waiting = waiting.filter(|it| it.session.database.id == database);
+        let waiting = waiting.filter(|it| it.session.database.id == database && it.is_current());
         let waiting = waiting.ok_or_else(|| {
             let text = "the stream has ended, as its client was away for too long, too many were open, or another replica leads now; \
                         what it had not committed was taken back";

@@ -230,7 +230,7 @@ fn a_call_that_changes_nothing_has_seen_the_newest_state() {
         std::sync::mpsc::channel::<()>(),
     );
     let _holding = service.replica.read_stale(move |_| held.recv());
-    let _proposed = service.replica.propose(command.to_bytes());
+    let _proposed = service.replica.propose(command);
     while service.replica.status().committed <= service.replica.status().applied {
         thread::yield_now();
     }

@@ -1,0 +1,28 @@
+//! Follows the status of a replica.
+
+use little_raft::Replica;
+use little_raft::raw::RawStateMachine;
+use little_raft::status::Status;
+
+/// The changes of a replica's status. A slow consumer skips to the latest one.
+pub struct StatusChanges<M: RawStateMachine> {
+    replica: Replica<M>,
+    seen: u64,
+}
+
+impl<M: RawStateMachine> StatusChanges<M> {
+    /// Starts with the current status.
+    pub fn new(replica: &Replica<M>) -> Self {
+        let replica = replica.clone();
+        Self { replica, seen: 0 }
+    }
+
+    /// Waits for the next change. Returns `None` once the replica has stopped.
+    pub async fn next(&mut self) -> Option<Status> {
+        let seen = self.seen;
+        let changed = self.replica.status_when(move |it| it.revision > seen);
+        let status = changed.await.ok().filter(|it| it.stopped.is_none())?;
+        self.seen = status.revision;
+        Some(status)
+    }
+}

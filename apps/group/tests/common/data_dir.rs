@@ -1,0 +1,70 @@
+//! Scenarios that change the data directory of a durable app. The apps' tests include this file.
+
+#[path = "archived.rs"]
+pub mod archived;
+
+use std::fs;
+use std::path::Path;
+
+use self::archived::program::Program;
+use self::archived::{Archived, eventually};
+
+/// Checks that `binary` refuses to start if its data directory contains `old_file`.
+pub fn check_old_layout_is_rejected(binary: &'static str, old_file: &str) {
+    let cluster = Archived::new(binary, 1);
+    fs::create_dir_all(cluster.path("1").join(old_file)).unwrap();
+    // If it starts after all, it exits successfully at the end of its input.
+    let result = cluster.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
+    let error = result.unwrap_err();
+    assert!(error.contains("layout of an older version"), "{error}");
+    assert!(!cluster.path("1/state").exists());
+}
+
+/// Deletes the log of one running replica and the whole data directory of another. Both must be
+/// repaired within their process, and then serve all data. `write` adds one item through a replica,
+/// idempotently, and `count` returns the number of items in that replica's own state.
+pub fn check_running_replicas_are_repaired(
+    binary: &'static str,
+    write: impl Fn(&Program, usize) -> Result<(), String>,
+    count: impl Fn(&Program) -> Result<usize, String>,
+) {
+    let cluster = Archived::new(binary, 3);
+    let replicas = cluster.start(&[]);
+    let write_and_check = |replica, item| {
+        eventually(|| write(replica, item));
+        for replica in &replicas {
+            eventually(|| count(replica).and_then(|it| ensure(it == item, it.to_string())));
+        }
+    };
+    write_and_check(&replicas[0], 1);
+
+    let damages: [fn(&Path); 2] = [remove_log, |dir| {
+        // The replica may be creating a file in it.
+        eventually(|| fs::remove_dir_all(dir).map_err(|error| error.to_string()));
+    }];
+    for (index, damage) in damages.into_iter().enumerate() {
+        let (id, replica) = (index + 1, &replicas[index]);
+        let member_file = cluster.path(&format!("{id}.member"));
+        eventually(|| ensure(member_file.exists(), "no member file".into()));
+        damage(&cluster.path(&id.to_string()));
+        eventually(|| ensure(replica.log().contains("is repaired"), replica.log()));
+        write_and_check(replica, index + 2);
+        assert_eq!(replica.log().matches("has started").count(), 1);
+    }
+    // The archive still receives new writes.
+    cluster.moment();
+}
+
+fn remove_log(dir: &Path) {
+    for entry in fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_some_and(|it| it == "log") {
+            fs::remove_file(path).unwrap();
+        }
+    }
+}
+
+/// Converts a condition to a result for [`eventually`].
+pub fn ensure(condition: bool, error: String) -> Result<(), String> {
+    condition.then_some(()).ok_or(error)
+}

@@ -1,0 +1,34 @@
+//! Data directories that are outdated, or that are lost while the replica runs.
+
+#[path = "../../group/tests/common/data_dir.rs"]
+mod data_dir;
+
+use std::time::SystemTime;
+
+use data_dir::archived::program::Program;
+use data_dir::ensure;
+use serde_json::json;
+
+const LOGS: &str = env!("CARGO_BIN_EXE_logs");
+
+#[test]
+fn old_layout_is_rejected() {
+    data_dir::check_old_layout_is_rejected(LOGS, "lines");
+}
+
+#[test]
+fn running_replicas_are_repaired() {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos();
+    let write = |logs: &Program, item| {
+        let values = [[now.to_string(), format!("item {item}")]];
+        let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
+        let (status, response) = logs.call("POST /loki/api/v1/push", &body.to_string());
+        ensure(status == 204, response)
+    };
+    let count = |logs: &Program| {
+        let (status, response) = logs.call("GET /loki/api/v1/query_range?query=%7B%7D", "");
+        let count = response.matches("item ").count();
+        ensure(status == 200, response).map(|()| count)
+    };
+    data_dir::check_running_replicas_are_repaired(LOGS, write, count);
+}

@@ -1,0 +1,58 @@
+//! Keeps the databases of a dropped state machine away from the files of its successor.
+//!
+//! A repair drops the state machine and opens a new one at the same paths, while requests may still
+//! hold the old databases. Everything that opens, creates or removes a database file therefore
+//! holds a [`Permit`], and the directory is reopened only once all permits are gone.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use crate::files::pages::PagesError;
+use crate::files::turns::lock;
+
+/// Admits users of the files until it is closed.
+#[derive(Default)]
+pub struct Gate {
+    permits: Mutex<Arc<()>>,
+    is_closed: AtomicBool,
+}
+
+/// Delays the reopening of the directory until it is dropped.
+pub struct Permit {
+    _count: Arc<()>,
+}
+
+impl Gate {
+    /// Returns a permit.
+    ///
+    /// # Errors
+    /// If the gate is closed.
+    pub fn enter(&self) -> Result<Permit, PagesError> {
+        // The lock keeps `is_in_use` from running between the check and the clone.
+        let permits = lock(&self.permits);
+        self.check()?;
+        let _count = Arc::clone(&permits);
+        Ok(Permit { _count })
+    }
+
+    /// Checks that the gate is open.
+    ///
+    /// # Errors
+    /// If it is closed.
+    pub fn check(&self) -> Result<(), PagesError> {
+        match self.is_closed.load(Ordering::SeqCst) {
+            true => Err(PagesError::Closed),
+            false => Ok(()),
+        }
+    }
+
+    /// Stops issuing permits, permanently.
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns whether any permit exists.
+    pub fn is_in_use(&self) -> bool {
+        Arc::strong_count(&lock(&self.permits)) > 1
+    }
+}

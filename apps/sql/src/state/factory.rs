@@ -1,0 +1,41 @@
+//! Opens the state machine at startup, and again after each repair.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use little_raft::error::StorageError;
+use tokio::sync::watch;
+
+use crate::state::machine::{Local, Machine, Shared};
+
+/// Opens state machines, and connects each one to the service.
+#[derive(Default)]
+pub struct Factory {
+    /// The state that all of them share.
+    pub local: Arc<Local>,
+    /// The state of the one that was opened last.
+    pub current: watch::Sender<Option<Arc<Shared>>>,
+}
+
+impl Factory {
+    /// Closes the files of the previous state machine, and opens the state in `directory`.
+    ///
+    /// # Errors
+    /// [`StorageError::Damaged`] if the catalog is corrupt or lost, and other variants for I/O
+    /// errors.
+    pub fn open(&self, directory: &Path) -> Result<Machine, StorageError> {
+        let previous = self.current.borrow().clone();
+        if let Some(previous) = previous {
+            previous.databases.close();
+        }
+        let mut machine = Machine::open(directory).map_err(|error| match error.is_damage() {
+            true => StorageError::Damaged(error.to_string().into()),
+            false => io::Error::from(error).into(),
+        })?;
+        machine.local = Arc::clone(&self.local);
+        machine.shared.databases.look_after()?;
+        self.current.send_replace(Some(Arc::clone(&machine.shared)));
+        Ok(machine)
+    }
+}

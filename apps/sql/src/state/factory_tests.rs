@@ -1,0 +1,57 @@
+//! Reopening the state machine while requests still hold the previous one.
+
+use std::sync::Arc;
+use std::{fs, thread};
+
+use little_raft::error::StorageError;
+
+use crate::files::pages::PagesError;
+use crate::files::view::View;
+use crate::state::catalog::DEFAULT;
+use crate::state::factory::Factory;
+
+#[test]
+fn only_corruption_is_reported_as_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Factory::default().open(dir.path());
+    let catalog = dir.path().join("catalog");
+    fs::write(&catalog, "not what was written").unwrap();
+    assert!(matches!(open(), Err(StorageError::Damaged(_))));
+    fs::remove_file(&catalog).unwrap();
+    fs::create_dir(&catalog).unwrap();
+    assert!(matches!(open(), Err(StorageError::Fatal(_))));
+}
+
+#[test]
+fn old_files_are_closed_before_the_directory_is_reopened() {
+    let (dir, factory) = (tempfile::tempdir().unwrap(), Factory::default());
+    let machine = factory.open(dir.path()).unwrap();
+    let database = machine.shared.databases.get_or_add(0, DEFAULT);
+    let file = database.open().unwrap();
+    let (open_file, view) = (Arc::downgrade(&file), View::open(file).unwrap());
+    drop(machine);
+    assert!(matches!(database.open(), Err(PagesError::Closed)));
+    assert!(matches!(view.page(1), Err(PagesError::Closed)));
+
+    thread::scope(|scope| {
+        scope.spawn(move || drop(view));
+        let _reopened = factory.open(dir.path()).unwrap();
+        assert_eq!(open_file.strong_count(), 0);
+    });
+}
+
+#[test]
+fn obsolete_database_of_a_dropped_state_machine_removes_no_file() {
+    let (dir, factory) = (tempfile::tempdir().unwrap(), Factory::default());
+    let machine = factory.open(dir.path()).unwrap();
+    let old = machine.shared.databases.get_or_add(0, DEFAULT);
+    machine.shared.databases.remove(|_| true);
+    drop(machine);
+
+    let machine = factory.open(dir.path()).unwrap();
+    let new = machine.shared.databases.get_or_add(0, DEFAULT);
+    let file = new.open().unwrap();
+    assert_eq!(old.stored().path, file.stored.path);
+    drop(old);
+    assert!(file.stored.path.exists());
+}
