@@ -1,10 +1,13 @@
 //! From a description to a running replica. `checks.rs` finds what contradicts itself, `joining.rs` asks the group
-//! to join, and `healing.rs` starts a member that has lost data.
+//! to join, `healing.rs` starts a member that has lost data, and `supervisor.rs` restarts it after a repair.
 
 mod checks;
 mod cluster;
 mod healing;
 mod joining;
+mod relay;
+mod state_dir;
+mod supervisor;
 
 use little_raft_engine::raw::Kind;
 use std::marker::PhantomData;
@@ -15,10 +18,13 @@ use little_raft_core::{Config, Identity, Member, Message, ReplicaId, Timing};
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
 
+use self::relay::Relay;
+use self::state_dir::Layout;
+use self::supervisor::{Started, Supervisor};
 use crate::clock;
-use crate::heal::Healing;
 use crate::heal::keeper::MarkKeeper;
-use crate::options::{BootstrapOptions, Options};
+use crate::heal::{Healing, Interrupt};
+use crate::options::{BootstrapOptions, HealingOptions, Options};
 #[cfg(feature = "internals")]
 use crate::partition::Partition;
 use crate::random::random;
@@ -50,15 +56,23 @@ pub struct Builder<M> {
     members: Vec<Member>,
     /// The members belong to a group to join, which may have other initial members.
     joins: bool,
-    /// The address of the member that is asked to accept this replica.
-    join_at: Option<String>,
+    /// The addresses of members of the cluster to join.
+    join_at: Vec<String>,
     /// Where peers reach this replica, if it may be another address than the recorded one.
     address: Option<String>,
     bootstrap: BootstrapOptions,
     options: Options,
     data_dir: Option<PathBuf>,
-    heals: bool,
+    healing_options: HealingOptions,
+    /// Derived from the other settings at the start.
     healing: Option<Healing>,
+    layout: Option<Layout>,
+    /// Replaces the state machine's version when a diverged state is repaired.
+    release: Option<String>,
+    before_repair: Option<Box<dyn FnMut() + Send>>,
+    interrupt: Interrupt,
+    /// Owns the custom cluster from the start on. `cluster` is then a link to it.
+    relay: Option<Relay>,
     listen: Vec<String>,
     #[cfg(feature = "net")]
     tls: Option<Tls>,
@@ -66,11 +80,11 @@ pub struct Builder<M> {
     engine: EngineConfig,
     applier: ApplierConfig,
     storage: Option<Box<dyn Storage>>,
-    cluster: Option<Box<dyn Cluster>>,
+    cluster: Option<Arc<dyn Cluster>>,
     #[cfg(feature = "internals")]
     partition: Option<Partition>,
     listener: Option<Listener>,
-    adjust: Option<Box<dyn FnOnce(&mut Config) + Send>>,
+    adjust: Option<Box<dyn Fn(&mut Config) + Send>>,
     machine: PhantomData<fn(M)>,
 }
 
@@ -84,13 +98,18 @@ impl<M: RawStateMachine> Builder<M> {
             id,
             members: Vec::new(),
             joins: false,
-            join_at: None,
+            join_at: Vec::new(),
             address: None,
             bootstrap: BootstrapOptions::default(),
             options: Options::default(),
             data_dir: None,
-            heals: true,
+            healing_options: HealingOptions::default(),
             healing: None,
+            layout: None,
+            release: None,
+            before_repair: None,
+            interrupt: Interrupt::default(),
+            relay: None,
             listen: Vec::new(),
             #[cfg(feature = "net")]
             tls: None,
@@ -120,52 +139,44 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Joins a running group instead of bootstrapping one. `member` is the `host:port` of any member, and
-    /// [`address`](Self::address) that of this replica. For the built-in cluster only.
+    /// Joins the running cluster that has members at `addresses`, instead of bootstrapping one.
     ///
-    /// At its first start, the replica asks that member to accept it. It learns first, and votes once it has caught up. If
-    /// [`change_members`](Replica::change_members) has added this id already, it takes that place. Later starts ask nobody: the
-    /// data directory has the group's members.
+    /// At its first start, the replica requests to be added as a learner, and becomes a voter once
+    /// it has caught up. If [`change_members`](Replica::change_members) has already added its id,
+    /// it takes that place. `start` tries these addresses and those of any other
+    /// [`members`](Self::members) until the [`join_timeout`](BootstrapOptions::join_timeout),
+    /// unless the cluster rejects the replica. Later starts find the members in the storage.
+    ///
+    /// The replica's own address comes from [`address`](Self::address), or else from its entry in
+    /// `members`. A custom transport must implement [`Cluster::request`]. See also
+    /// [`wait_to_be_added`](BootstrapOptions::wait_to_be_added).
     ///
     /// ```no_run
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # use little_raft::Replica;
     /// let fourth = Replica::builder(4)
-    ///     .join("10.0.0.1:7001")
+    ///     .join(["10.0.0.1:7001", "10.0.0.2:7001"])
     ///     .address("10.0.0.4:7001")
-    ///     .start(Counter::default())?;
+    ///     .start(Counter::default)?;
     /// # Ok(())
     /// # }
     /// ```
-    pub fn join(mut self, member: impl Into<String>) -> Self {
-        self.join_at = Some(member.into());
+    pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.joins = true;
+        self.join_at = addresses.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Where the other replicas reach this one, as `host:port`; default: where the group has recorded it. For the built-in
-    /// cluster only.
+    /// Sets the address at which the other replicas reach this one, a `host:port` for TCP. Defaults
+    /// to its address in the membership.
     ///
-    /// A replica may come back at another address. The others use it as soon as the replica answers there. The group records it
-    /// once the replica has not answered at the old one for ten election timeouts. The list given to
-    /// [`members`](Self::members) stays as it was.
+    /// With TCP, a replica may also restart at a new address. Its peers use that as soon as it
+    /// responds there, and the cluster records it once the old address has been silent for ten
+    /// election timeouts. Leave the list of initial [`members`](Self::members) unchanged.
     pub fn address(mut self, address: impl Into<String>) -> Self {
         self.address = Some(address.into());
         self
-    }
-
-    /// Joins a running group that somebody adds this replica to, with [`change_members`](Replica::change_members), before or
-    /// after it starts. These are the group's members as they are now, this replica among them, and where their peers reach
-    /// them.
-    ///
-    /// At its first start it asks them which cluster they are, unless [`cluster_id`](Self::cluster_id) says so.
-    pub fn join_once_added<I, A>(mut self, members: impl IntoIterator<Item = (I, A)>) -> Self
-    where
-        I: Into<ReplicaId>,
-        A: Into<String>,
-    {
-        self.joins = true;
-        self.members(members)
     }
 
     /// Keeps the log and the snapshots in this directory; default: `little-raft-<id>`. For the built-in storage only.
@@ -226,7 +237,7 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Talks through a cluster of your own.
     pub fn cluster(mut self, cluster: impl Cluster) -> Self {
-        self.cluster = Some(Box::new(cluster));
+        self.cluster = Some(Arc::new(cluster));
         self
     }
 
@@ -285,13 +296,17 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Starts the replica with a state machine that stores its state on disk.
     ///
-    /// `open` opens or creates the state in the given directory, which the library owns. It must
-    /// return [`StorageError::Damaged`] if the state is corrupt. The library then moves the
-    /// directory aside, calls `open` again and fetches the state from another replica. Any other
-    /// error leaves the directory untouched.
+    /// `open` opens or creates the state in the given directory, `<data_dir>/state`, which the
+    /// library owns. It must return [`StorageError::Damaged`] if the state is corrupt. The library
+    /// then moves the directory aside, calls `open` again and fetches the state from another
+    /// replica. Any other error leaves the directory untouched.
+    ///
+    /// `open` is also called after each [repair](Self::healing) of a running replica, once the
+    /// previous state machine has been dropped. Nothing else may keep its files open.
     ///
     /// # Errors
-    /// As for [`start`](Self::start), and those of `open`.
+    /// As for [`start`](Self::start), and those of `open`. With a custom
+    /// [`storage`](Self::storage), [`data_dir`](Self::data_dir) has no default and must be set.
     pub fn start_durable(
         self,
         mut open: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
@@ -299,24 +314,36 @@ impl<M: RawStateMachine> Builder<M> {
     where
         M: DurableStateMachine,
     {
+        if !self.has_data_dir() {
+            return Err(StartError::NoDataDir);
+        }
+        let owns_dir = self.layout.is_none();
         self.launch(move |dir| {
-            std::fs::create_dir_all(dir)?;
+            if owns_dir {
+                state_dir::create(dir)?;
+            }
             open(dir)
         })
     }
 
     fn launch(
         mut self,
-        mut factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
+        factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.check()?;
-        let mut machine = factory(&self.chosen_data_dir().join("state"))?;
-        self.complete_healing();
+        self.relay = self.cluster.take().map(Relay::new);
+        self.cluster = self.relay.as_ref().map(Relay::link);
+        self.healing = self.plan_healing();
+        Supervisor::start(self, Box::new(factory))
+    }
+
+    /// Opens the storage and starts the threads, at the first start and after each repair.
+    fn start_runtime(&mut self, mut machine: M) -> Result<Started<M>, StartError> {
         let record = self.record_keeper();
         let notes = self
             .has_data_dir()
             .then(|| Notes::new(&self.chosen_data_dir()));
-        let (opening, bootstrap, mark) = self.open_or_repair(&mut machine)?;
+        let (opening, bootstrap, mark) = self.open_or_fetch(&mut machine)?;
         let identity = opening.identity().clone();
         let is_recovered = bootstrap.cluster != identity.cluster;
         if is_recovered && bootstrap.initial_members != identity.initial_members {
@@ -326,11 +353,10 @@ impl<M: RawStateMachine> Builder<M> {
                  before, and the recorded ones count"
             );
         }
-        let has_hosts = self.cluster.is_none();
         #[cfg_attr(not(feature = "internals"), expect(unused_mut))]
-        let mut cluster = self.take_cluster(&identity, is_recovered)?;
+        let mut cluster = self.create_cluster(&identity, is_recovered)?;
         #[cfg(feature = "internals")]
-        if let Some(partition) = self.partition.take() {
+        if let Some(partition) = self.partition.clone() {
             cluster = partition.wrap(cluster);
         }
         let is_durable = M::Kind::durable(&machine).is_some();
@@ -340,18 +366,21 @@ impl<M: RawStateMachine> Builder<M> {
         let command_bytes_max = cluster.max_message_bytes()
             - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);
         let piece_bytes = self.piece_bytes(cluster.max_message_bytes());
-        let observer = Observer::new(self.id, self.listener);
-        let mark = (self.healing).map(|healing| MarkKeeper::new(healing, identity.clone(), mark));
+        let observer = Observer::new(self.id, self.listener.clone());
+        let mark = self
+            .healing
+            .clone()
+            .map(|healing| MarkKeeper::new(healing, identity.clone(), mark));
         let keepers = Keepers {
             record,
             notes,
             mark,
         };
         let runtime = Runtime::start(begun, cluster, observer, piece_bytes, keepers)?;
-        let replica = Replica::new(runtime, command_bytes_max, has_hosts);
-        #[cfg(feature = "net")]
-        replica.answer_callers(crate::serving::answer);
-        Ok(replica)
+        Ok(Started {
+            runtime,
+            command_bytes_max,
+        })
     }
 
     /// How large a piece of a snapshot is: small enough that a slow transfer is not taken for one that has stopped.
@@ -395,13 +424,13 @@ impl<M: RawStateMachine> Builder<M> {
         self.options
             .configure(is_durable, &mut config, &mut self.engine, &mut self.applier);
         config.seed = random();
-        config.asks_for_renewal = self.heals;
+        config.asks_for_renewal = self.healing_options.enabled;
         if self.bootstrap.wait_for_all {
             config.bootstrap_wait = healing::FOR_EVER;
         }
         config.witness = M::Kind::IS_WITNESS;
         config.message_bytes_max = config.message_bytes_max.min(message_bytes_max / 2);
-        if let Some(adjust) = self.adjust.take() {
+        if let Some(adjust) = &self.adjust {
             adjust(&mut config);
         }
         config
@@ -458,7 +487,7 @@ impl Builder<Witness> {
     }
 }
 
-/// Hooks for this project's own tests.
+/// Hooks for this project's own binaries and tests.
 #[cfg(feature = "internals")]
 impl<M: RawStateMachine> Builder<M> {
     /// Starts a state machine of any kind, such as the simulator's wrappers.
@@ -470,6 +499,33 @@ impl<M: RawStateMachine> Builder<M> {
         mut factory: impl FnMut() -> M + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.launch(move |_| Ok(factory()))
+    }
+
+    /// Uses `dir` as the member's directory, of which [`data_dir`](Self::data_dir) is then a part.
+    /// The factory receives `dir` itself, which the library does not create, and a repair of the
+    /// state moves the paths in `state` aside, in that order.
+    pub fn layout(
+        mut self,
+        dir: impl Into<PathBuf>,
+        state: impl IntoIterator<Item = PathBuf>,
+    ) -> Self {
+        let (dir, state) = (dir.into(), state.into_iter().collect());
+        self.layout = Some(Layout { dir, state });
+        self
+    }
+
+    /// Gives up a diverged state only if a majority runs this release of the binary, instead of the
+    /// same [`VERSION`](RawStateMachine::VERSION) of the state machine.
+    pub fn release(mut self, release: impl Into<String>) -> Self {
+        self.release = Some(release.into());
+        self
+    }
+
+    /// Calls `hook` before each repair, once the state machine has been dropped. It may block until
+    /// other users of the state's files have closed them.
+    pub fn before_repair(mut self, hook: impl FnMut() + Send + 'static) -> Self {
+        self.before_repair = Some(Box::new(hook));
+        self
     }
 
     /// Lets `partition` disconnect the replica from its cluster.
@@ -485,7 +541,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Changes the settings of the algorithm.
-    pub fn adjust(mut self, adjust: impl FnOnce(&mut Config) + Send + 'static) -> Self {
+    pub fn adjust(mut self, adjust: impl Fn(&mut Config) + Send + 'static) -> Self {
         self.adjust = Some(Box::new(adjust));
         self
     }

@@ -57,7 +57,7 @@
 pub mod cluster;
 pub mod config;
 pub mod error;
-pub mod heal;
+
 #[cfg(feature = "internals")]
 pub mod internals;
 pub mod raw;
@@ -68,11 +68,12 @@ pub mod testing;
 
 mod builder;
 mod builtin;
-#[cfg(feature = "net")]
 mod client;
 mod clock;
 #[cfg(feature = "internals")]
 mod export;
+mod heal;
+mod lifecycle;
 mod members;
 mod options;
 #[cfg(feature = "internals")]
@@ -82,7 +83,6 @@ mod random;
 mod recorder;
 mod replica;
 mod runtime;
-#[cfg(feature = "net")]
 mod serving;
 mod shared_status;
 mod skip_notes;
@@ -93,7 +93,6 @@ pub use little_raft_engine::pending::Pending;
 pub use little_raft_engine::{Context, StateMachine};
 
 pub use builder::Builder;
-#[cfg(feature = "net")]
 pub use client::Client;
 pub use replica::Replica;
 pub use transport::Cluster;

@@ -1,14 +1,15 @@
 //! Finds out which of the other members are up, and what they have.
 
-use std::thread;
+use std::sync::Arc;
+
 use std::time::{Duration, Instant};
 
 use little_raft_core::{Member, RENEWAL_SILENCE, Timing};
 
 use super::Healing;
 use super::mark::Mark;
-use crate::client::About;
-use crate::client::Client;
+use crate::builtin::Dialer;
+use crate::client::{About, BlockingClient};
 
 /// The group has this many election timeouts to answer. It may have to elect a leader first, and to do so twice.
 const PATIENCE: u32 = 3 * RENEWAL_SILENCE;
@@ -78,29 +79,34 @@ impl Healing {
         about.filter(|it| it.cluster == mark.identity.cluster)
     }
 
-    pub(super) fn client<'a>(&self, members: impl IntoIterator<Item = &'a Member>) -> Client {
-        let client = Client::new(members.into_iter().map(|it| &it.address));
-        match &self.tls {
-            Some(tls) => client.tls(tls.clone()),
-            None => client,
-        }
+    pub(super) fn client<'a>(
+        &self,
+        members: impl IntoIterator<Item = &'a Member>,
+    ) -> BlockingClient {
+        #[cfg(feature = "net")]
+        let dialer = Dialer::new(self.tls.clone());
+        #[cfg(not(feature = "net"))]
+        let dialer = Dialer::default();
+        let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
+        let cluster = self.interrupt.wrap(cluster);
+        BlockingClient::new(cluster, members.into_iter().map(|it| &it.address))
     }
-}
 
-/// Makes attempts until one succeeds, for the time that the group has to answer. The others may be starting, too.
-pub(super) fn patiently<T, E>(
-    mark: &Mark,
-    mut attempt: impl FnMut() -> Result<T, E>,
-) -> Result<T, E> {
-    let end = Instant::now() + mark.patience();
-    let mut count = 0;
-    loop {
-        count += 1;
-        match attempt() {
-            Err(_) if Instant::now() < end || count < ATTEMPTS_MIN => {
-                thread::sleep(mark.timing().heartbeat)
+    /// Makes attempts until one succeeds, for the time that the group has to answer. The others may be starting, too.
+    pub(super) fn patiently<T, E>(
+        &self,
+        mark: &Mark,
+        mut attempt: impl FnMut() -> Result<T, E>,
+    ) -> Result<T, E> {
+        let end = Instant::now() + mark.patience();
+        let mut count = 0;
+        loop {
+            count += 1;
+            let outcome = attempt();
+            let has_time = Instant::now() < end || count < ATTEMPTS_MIN;
+            if outcome.is_ok() || !has_time || self.interrupt.wait(mark.timing().heartbeat) {
+                return outcome;
             }
-            outcome => return outcome,
         }
     }
 }

@@ -20,13 +20,12 @@
 //!
 //! A panic or an error on any of these threads stops this replica, and no other: see `stop.rs`.
 
-#[cfg(feature = "net")]
 mod downloads;
-mod joining;
 mod pause;
 mod queue;
 mod raft_thread;
 mod read_snapshot;
+mod repair;
 mod scrub;
 mod skipping;
 pub(crate) mod staging;
@@ -39,13 +38,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use little_raft_core::{Entry, Input, Member, Message, ReplicaId};
+use little_raft_core::{Entry, Input, Message, ReplicaId};
 
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Refused};
 use self::raft_thread::RaftThread;
 use self::scrub::Scrub;
-use self::stop::{End, panicked};
+use self::stop::End;
+pub(crate) use self::stop::panicked;
 use crate::clock;
 use crate::heal::keeper::MarkKeeper;
 use crate::shared_status::{ApplierProgress, SharedStatus};
@@ -75,7 +75,7 @@ pub(crate) struct Keepers {
 type AnswersCallers = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The raft thread sends all messages but one: the log thread acknowledges what it has flushed. Sending doesn't block.
-type SharedCluster = Arc<Mutex<Box<dyn Cluster>>>;
+type SharedCluster = Arc<dyn Cluster>;
 
 /// How much from outside may wait for the algorithm, and how many stale reads for the state machine.
 const OUTSIDE: Limits = Limits {
@@ -99,9 +99,7 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     blocked: Mutex<Blocked>,
     pub(crate) status: Arc<SharedStatus>,
     /// The version of the state machine, as its user has named it.
-    #[cfg(feature = "net")]
     pub(crate) version: String,
-    #[cfg(feature = "net")]
     downloads: downloads::Downloads,
     /// The size of the pieces in which snapshots are sent.
     piece_bytes: usize,
@@ -111,13 +109,15 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     /// All threads but the raft thread, which waits for them at its end.
     workers: Mutex<Vec<JoinHandle<()>>>,
     end: End,
+    /// Whether corruption leads to a repair instead of a stop.
+    is_repairable: bool,
 }
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Joins the cluster and starts all threads. Snapshots are sent in pieces of `piece_bytes`.
     pub(crate) fn start(
         begun: Begun<M>,
-        mut cluster: Box<dyn Cluster>,
+        mut cluster: SharedCluster,
         observer: Observer,
         piece_bytes: usize,
         keepers: Keepers,
@@ -159,11 +159,9 @@ impl<M: RawStateMachine> Runtime<M> {
             mark: Queue::new(OUTSIDE),
             scrub: Queue::new(OUTSIDE),
             blocked: Mutex::default(),
-            #[cfg(feature = "net")]
             version: scrub
                 .as_ref()
                 .map_or_else(String::new, |it| it.healing.version.clone()),
-            #[cfg(feature = "net")]
             downloads: downloads::Downloads::new(),
             status: Arc::new(SharedStatus::new(
                 engine.raft(),
@@ -175,13 +173,14 @@ impl<M: RawStateMachine> Runtime<M> {
             callers: OnceLock::new(),
             workers: Mutex::default(),
             end: End::default(),
+            is_repairable: mark.is_some(),
         });
         runtime
             .status
             .set_repair(mark.as_ref().and_then(MarkKeeper::last_repair));
         let inbox = Inbox::new(runtime.clone());
-        cluster.start(inbox).map_err(StartError::Cluster)?;
-        let cluster = Arc::new(Mutex::new(cluster));
+        crate::transport::start(&mut cluster, inbox).map_err(StartError::Cluster)?;
+
         let raft_thread = RaftThread::new(runtime.clone(), engine, cluster.clone());
         let started = runtime
             .spawn("raft-log", move |it| workers::write_log(it, log, &cluster))
@@ -205,7 +204,6 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Has programs outside of the group answered like this.
-    #[cfg(feature = "net")]
     pub(crate) fn answer_callers(&self, answer: AnswersCallers) {
         let is_first = self.callers.set(answer).is_ok();
         assert!(is_first, "a replica has one handle");
@@ -223,13 +221,15 @@ impl<M: RawStateMachine> Runtime<M> {
             _ => 0,
         };
         if let Err(refused) = self.inbox.offer(input, bytes) {
-            refuse(refused);
+            refuse(refused, &self.status);
         }
     }
 
-    /// Gives the request for a snapshot to the state machine's thread. If that has ended, dropping the answer says so.
+    /// Gives the request for a snapshot to the state machine's thread.
     pub(crate) fn take_snapshot(&self, answer: Answer<u64, ReadError>) {
-        let _ = self.apply.offer(ApplyWork::Snapshot(answer), 0);
+        if let Err(Refused::Closed(work)) = self.apply.offer(ApplyWork::Snapshot(answer), 0) {
+            self.discard([work]);
+        }
     }
 
     /// Reads applied entries from `first` on. The result is empty if there are none yet.
@@ -255,6 +255,7 @@ impl<M: RawStateMachine> Runtime<M> {
         export: impl FnOnce(&Applier<M>) -> Result<T, ReadError> + Send + 'static,
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
+        let answer = repair::Reply::new(answer, self.status.clone());
         let export = move |applier: &Applier<M>| answer.send(export(applier));
         // If the queue rejects the work, dropping it completes the request with an error.
         let _ = self.apply.offer(ApplyWork::Export(Box::new(export)), 0);
@@ -266,7 +267,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let (refused, error) = match self.apply.offer(ApplyWork::Read(task), 0) {
             Ok(()) => return,
             Err(Refused::Full(work, bound)) => (work, ReadError::Busy(bound)),
-            Err(Refused::Closed(work)) => (work, ReadError::Stopped),
+            Err(Refused::Closed(work)) => (work, repair::closed(&self.status)),
         };
         if let ApplyWork::Read(task) = refused {
             task.fail(error);
@@ -299,10 +300,6 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
             .offer(EngineInput::Found(peer, address.into()), 0);
     }
 
-    fn join(&self, newcomer: &Member) -> Result<(), String> {
-        self.accept(newcomer)
-    }
-
     fn call(&self, request: Bytes) -> Option<Bytes> {
         self.callers.get()?(request)
     }
@@ -322,13 +319,19 @@ fn spawn<M: RawStateMachine>(raft_thread: RaftThread<M>) -> io::Result<()> {
 }
 
 /// Ends the wait for an input that was not taken in: it changed nothing.
-fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>) {
+fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>, status: &SharedStatus) {
     let (input, propose, read, members) = match refused {
         Refused::Full(input, bound) => (
             input,
             ProposeError::Busy(bound),
             ReadError::Busy(bound),
             MembersError::Busy,
+        ),
+        Refused::Closed(input) if status.is_repairing() => (
+            input,
+            ProposeError::Repairing,
+            ReadError::Repairing,
+            MembersError::Repairing,
         ),
         Refused::Closed(input) => (
             input,

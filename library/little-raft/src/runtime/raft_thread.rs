@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::stop::{lock, panicked};
+use super::stop::panicked;
 use super::{Runtime, SharedCluster};
 use crate::clock;
 use little_raft_engine::error::StopReason;
@@ -72,7 +72,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         let has_new_members = self.introduce_members();
         let runtime = &self.runtime;
         for message in outputs.messages {
-            lock(&self.cluster).send(message.to, message);
+            self.cluster.send(message.to, message);
         }
         if let Some(write) = outputs.write {
             runtime.log.push(write);
@@ -119,7 +119,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         let has_changed = self.members_version != membership.version;
         if has_changed {
             self.members_version = membership.version;
-            lock(&self.cluster).members_changed(&membership.members);
+            self.cluster.members_changed(&membership.members);
         }
         has_changed
     }
@@ -130,7 +130,10 @@ impl<M: RawStateMachine> RaftThread<M> {
         self.runtime.refuse_inputs();
         let is_removed = reason == Some(StopReason::Removed);
         // Before the other threads end: one may still write a large snapshot.
-        self.engine.stop(is_removed).wake_all();
+        match self.runtime.status.is_repairing() {
+            true => self.engine.stop_for_repair().wake_all(),
+            false => self.engine.stop(is_removed).wake_all(),
+        }
         self.runtime.end_workers();
     }
 }
