@@ -29,7 +29,6 @@ impl<M: RawStateMachine> Archiving<M> {
         let Some((archive, settings)) = archive else {
             return Ok(Self::default());
         };
-        show_warnings();
         let archiver = archive.write(replica, settings)?;
         let own = archive.of_cluster(replica.status().cluster_id);
         Ok(Self(Some((own, Arc::new(archiver)))))
@@ -78,15 +77,17 @@ pub(crate) fn keep_log<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
     replica.options(|it| it.retained_bytes = Some(LOG_BYTES))
 }
 
-/// Prints on the standard error what the archiver says.
+/// Logs the archiver's messages and the library's errors, such as a failed repair, to standard error.
 pub fn show_warnings() {
     let lines = tracing_subscriber::fmt::layer().with_writer(stderr);
     let lines = lines.without_time().with_target(false);
-    let of_archive = Targets::new().with_target("little_raft_archive", Level::INFO);
+    let targets = Targets::new()
+        .with_target("little_raft", Level::ERROR)
+        .with_target("little_raft_archive", Level::INFO);
     // This fails only if an earlier replica of this process has done it.
     let _ = tracing_subscriber::registry()
         .with(lines)
-        .with(of_archive)
+        .with(targets)
         .try_init();
 }
 

@@ -9,7 +9,7 @@ use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
 use tokio::net::TcpListener;
 
-use crate::archive::{Archiving, keep_log};
+use crate::archive::{Archiving, keep_log, show_warnings};
 use crate::process::end_process_with_input;
 use crate::unfinished;
 
@@ -81,17 +81,16 @@ impl ReplicaOptions {
         if self.with_parent {
             end_process_with_input();
         }
+        show_warnings();
         let archive = self.archive.open()?;
         // The token keeps different apps with the same addresses apart.
         let builder = Replica::builder(self.id)
+            .members(self.members.clone())
             .data_dir(&self.data_dir)
             .bootstrap(|it| it.token = name.to_owned())
-            .heal(!self.no_heal);
-        let members = self.members.clone();
-        let builder = match self.join {
-            true => builder.join_once_added(members),
-            false => builder.members(members),
-        };
+            .bootstrap(|it| it.wait_to_be_added = self.join)
+            .healing(|it| it.enabled = !self.no_heal)
+            .release(env!("CARGO_PKG_VERSION"));
         let replica = start(builder)?;
         let archiving = Archiving::start(archive, &replica)?;
         crate::log!("replica {} has started", self.id);

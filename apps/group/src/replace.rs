@@ -4,7 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use little_raft::Client;
-use little_raft::cluster::MemberChange;
+use little_raft::cluster::{MemberChange, Witness};
 
 use crate::PATIENCE;
 use crate::options::member;
@@ -32,13 +32,13 @@ impl ReplaceOptions {
     /// If no replica answers, or the group refuses the change. The text says why.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         let (old, (id, address)) = (self.old, &self.new);
-        let client = Client::new([self.at.as_str()]);
-        client.members(PATIENCE)?;
+        let client = Client::<Witness>::new([&self.at]).timeout(PATIENCE);
+        client.members().wait()?;
         eprintln!(
             "replica {id} is accepted at {address} and gets all data; this may take some minutes"
         );
         let change = MemberChange::new().replace(old, *id, address);
-        client.change_members(change.within(TRANSFER))?;
+        client.change_members(change.within(TRANSFER)).wait()?;
         println!("replica {id} has taken the place of replica {old}");
         Ok(())
     }

@@ -41,10 +41,10 @@ pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machi
 
 /// Replaces the snapshots of each backlog that is gone, as long as the replica runs.
 pub async fn give_back(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) {
-    loop {
+    while service.replica.status().stopped.is_none() {
         sleep(PAUSE).await;
         let Ok(found) = service.replica.read_stale(|it| it.jobs.bytes()).await else {
-            return;
+            continue;
         };
         let (peak, bytes) = (peak_bytes.load(Relaxed), found.value);
         // After a failure the peak is unchanged, so the next round tries again.
