@@ -85,6 +85,7 @@ impl Any {
             EntryKind::Membership,
             EntryKind::Session,
             EntryKind::Digest,
+            EntryKind::Version,
         ];
         kinds[self.below(6) as usize]
     }

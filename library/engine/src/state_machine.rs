@@ -41,8 +41,8 @@ const STATE_DEPTH_MAX: usize = 256;
 ///
 /// Commands, responses and the state are encoded as MessagePack with field names. A command that
 /// cannot be decoded again is rejected when it is proposed. MessagePack cannot distinguish
-/// `Some(None)` or `Some(())` from `None`, so these values fail to encode. So does nesting beyond 128
-/// levels, or 256 in the state. To use another encoding or to keep the state on disk, implement
+/// `Some(None)` or `Some(())` from `None`, so these values fail to encode. So does nesting beyond
+/// 128 levels, or 256 in the state. To use another encoding or to keep the state on disk, implement
 /// [`RawStateMachine`](raw::RawStateMachine) instead.
 pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// A request to change the state.

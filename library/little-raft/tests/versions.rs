@@ -420,7 +420,7 @@ fn undecodable_command_pauses_only_the_old_replica() {
     let two = cluster.start::<Careless<true>>(2);
     common::until("a command is committed", || {
         match outcome(two.propose(NumberOrText::Number(1))) {
-            // The paused replica may win the election, and rejects proposals until it finds a successor.
+            // If the paused replica is elected, it rejects proposals until it finds a successor.
             Err(ProposeError::DiskFull) => None,
             result => Some(result),
         }

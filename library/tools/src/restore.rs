@@ -225,7 +225,7 @@ impl<M: RawStateMachine> Replay<M> {
             begin: Position::new(at.index + 1, at.term + 1),
             ..restoration.clone()
         };
-        // The sessions belong to clients of the old cluster. Only the time and the version are kept.
+        // The sessions belong to clients of the old cluster. Only time and version are kept.
         let mut sessions = Sessions::default();
         sessions.tell_time(self.time());
         sessions.versions = Versions::starting_at(self.cluster_version());

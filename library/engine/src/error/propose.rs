@@ -27,8 +27,8 @@ pub enum ProposeError {
     /// The command cannot be encoded, or its encoding cannot be decoded again. Nothing was proposed.
     #[error("the command does not survive encoding and decoding: {0}; nothing was proposed")]
     InvalidCommand(std::sync::Arc<str>),
-    /// The command's [`min_version`](crate::StateMachine::min_version) is not in effect yet. Nothing
-    /// was proposed. `Status::upgrade_blockers` lists the members that must be upgraded or started.
+    /// The command's [`min_version`](crate::StateMachine::min_version) is not in effect yet.
+    /// Nothing was proposed. `Status::upgrade_blockers` lists the members to upgrade or start.
     #[error(
         "the command needs version {min_version}, but the cluster is at version {cluster_version}; \
          nothing was proposed, upgrade all members first"
