@@ -85,6 +85,7 @@ impl Any {
             EntryKind::Membership,
             EntryKind::Session,
             EntryKind::Digest,
+            EntryKind::Version,
         ];
         kinds[self.below(kinds.len() as u64) as usize]
     }
