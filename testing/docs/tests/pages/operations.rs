@@ -13,10 +13,10 @@ const ENDINGS: &[(&str, &[&str])] = &[
     ("server/server/src/data_dir.rs", &["DirError"]),
     ("server/server/src/store/error.rs", &["StoreError"]),
     (
-        "library/little-raft/src/error.rs",
+        "library/engine/src/error.rs",
         &["StorageError", "StopReason"],
     ),
-    ("library/little-raft/src/error/start.rs", &["StartError"]),
+    ("library/engine/src/error/start.rs", &["StartError"]),
     ("library/little-raft/src/heal/error.rs", &["HealError"]),
     (
         "library/wal/src/error.rs",
@@ -35,6 +35,7 @@ const OF_THE_LIBRARY: &[&str] = &[
     "nobody could reach replica",
     "this build has no",
     "a durable state machine needs a directory",
+    "this binary supports version",
 ];
 
 /// Returns a source file with each string on one line.
@@ -111,6 +112,8 @@ fn sources() -> String {
         "server/server",
         "server/cli",
         "library/little-raft",
+        "library/engine",
+        "library/tools",
         "library/archive",
         "library/wal",
         "library/net",

@@ -19,9 +19,9 @@ fn places(row: &str) -> impl Iterator<Item = &str> {
     quoted.filter(|place| place.contains(".rs"))
 }
 
-/// Files are relative to `library/core/src`. Those of the library begin with `little-raft/`.
+/// Files are relative to `library/core/src`. Those of other crates begin with the crate's directory.
 fn path(file: &str) -> PathBuf {
-    match file.starts_with("little-raft/") {
+    match file.starts_with("little-raft/") || file.starts_with("engine/") {
         true => root().join("library").join(file),
         false => root().join("library/core/src").join(file),
     }
