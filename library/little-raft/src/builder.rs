@@ -197,6 +197,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Enables mutual TLS on the built-in transport. Either all replicas use TLS or none do.
+    /// Creating a [`Tls`] requires the cargo feature `tls`.
     ///
     /// ```no_run
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -212,14 +213,15 @@ impl<M: RawStateMachine> Builder<M> {
     /// # Ok(())
     /// # }
     /// ```
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "net")]
     pub fn tls(mut self, certificates: Tls) -> Self {
         self.tls = Some(certificates);
         self
     }
 
     /// Sets the heartbeat interval and the election timeout, which default to 50 ms and 400 ms. Use
-    /// the same values on all replicas. [`Replica::set_timing`] overrides them.
+    /// the same values on all replicas. [`Replica::set_timing`] overrides them. Starting fails if
+    /// [`Timing::check`] rejects them.
     pub fn timing(mut self, timing: Timing) -> Self {
         self.timing = timing;
         self

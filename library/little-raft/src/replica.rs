@@ -58,7 +58,7 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// # Errors
     /// After [`ProposeError::Unknown`], the command may or may not be applied. After any other
-    /// error, it is definitely not applied.
+    /// error, it is definitely not applied. An overloaded replica returns [`ProposeError::Busy`].
     pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
         self.propose_for_response(&command, ProposeOptions::new())
     }
@@ -403,7 +403,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If the timeouts are invalid, and as for [`change_members`](Self::change_members).
+    /// If [`Timing::check`] rejects the timeouts, and as for
+    /// [`change_members`](Self::change_members).
     pub fn set_timing(&self, timing: Timing) -> Pending<Membership, MembersError> {
         self.change_members(MemberChange::new().set_timing(timing))
     }

@@ -349,7 +349,7 @@ pub async fn until<M: RawStateMachine>(
 
 fn not_read(error: ReadError) -> Status {
     match error {
-        ReadError::Busy(_) => too_many_requests(),
+        ReadError::Busy => too_many_requests(),
         ReadError::Stopped | ReadError::Repairing => stopped(),
         ReadError::MachineBusy => timed_out(),
         // A read can always be repeated, so it needs no error for an unknown outcome.
@@ -362,7 +362,7 @@ fn not_read(error: ReadError) -> Status {
 pub fn not_proposed(error: ProposeError) -> Status {
     match error {
         ProposeError::NoLeader | ProposeError::Refused(_) => no_leader(),
-        ProposeError::Busy(_) => too_many_requests(),
+        ProposeError::Busy => too_many_requests(),
         ProposeError::DiskFull => log_full(),
         ProposeError::TooLarge { .. } => refused(Refusal::TooLarge),
         ProposeError::Stopped | ProposeError::Repairing => stopped(),

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
-use little_raft_core::{ConfigError, ReplicaId};
+use little_raft_core::{ConfigError, Position, ReplicaId};
 use thiserror::Error;
 
-use super::{CORRUPTION_HINT, GroupLostEntries, StorageError};
+use super::{CORRUPTION_HINT, StopReason, StorageError};
 
 /// Why a replica could not start. `Debug` shows the same text: that is what people see when `main` returns the error.
 #[derive(Error)]
@@ -83,8 +83,11 @@ pub enum StartError {
     #[error("{0}")]
     Config(ConfigError),
     /// The replica has found that a leader lacks entries that are committed here.
-    #[error("{0}")]
-    GroupLostEntries(#[from] GroupLostEntries),
+    #[error("{}", StopReason::GroupLostEntries { at: *at })]
+    GroupLostEntries {
+        /// The position at which the leader's log differs.
+        at: Position,
+    },
     /// The storage can't be opened or used.
     #[error("{0}{hint}", hint = hint(.0))]
     Storage(#[from] StorageError),
@@ -102,7 +105,8 @@ pub enum StartError {
         /// Its problem.
         problem: &'static str,
     },
-    /// The replica's data shows a cluster version that this binary does not support.
+    /// The replica's data, or the cluster that it joins, is at a version that this binary does not
+    /// support.
     #[error(
         "this binary supports version {binary_version} of the state machine, but the cluster is at \
          version {cluster_version}; upgrade this replica"

@@ -80,7 +80,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 }
                 ProposeError::UpgradeRequired { min_version, .. } => then.version < min_version,
                 ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
-                ProposeError::Busy(_) => self.environment.has_little_room(),
+                ProposeError::Busy => self.environment.has_little_room(),
                 // No command is too large here, or skipped.
                 _ => false,
             };
