@@ -7,8 +7,8 @@ use little_raft::cluster::{Codec, MemoryCluster};
 use little_raft::error::StorageError;
 use little_raft::raw::Position;
 use little_raft::storage::{
-    Base, Bootstrap, Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles,
-    SnapshotSink, SnapshotStream, Space, Storage, Write,
+    Base, Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles, SnapshotSink,
+    SnapshotStream, Space, Storage, Write,
 };
 use little_raft::{Replica, testing};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
@@ -49,20 +49,14 @@ impl RedbStorage {
 }
 
 impl Storage for RedbStorage {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         let transaction = self.0.begin_write().map_err(failed)?;
         transaction.open_table(LOG).map_err(failed)?;
         transaction.open_table(STATE).map_err(failed)?;
         transaction.open_table(SNAPSHOTS).map_err(failed)?;
         transaction.commit().map_err(failed)?;
         let known: Option<Identity> = self.state("identity")?;
-        let mut identity = known.unwrap_or(Identity {
-            cluster: bootstrap.cluster,
-            replica: bootstrap.replica,
-            directory_id: bootstrap.directory_id,
-            boot: 0,
-            initial_members: bootstrap.initial_members.clone(),
-        });
+        let mut identity = known.unwrap_or_else(|| bootstrap.clone());
         if (identity.cluster, identity.replica) != (bootstrap.cluster, bootstrap.replica) {
             return Err(StorageError::fatal(
                 "the database belongs to another replica",

@@ -7,7 +7,7 @@ use little_raft_core::{Base, Chunks, Entry, Identity, Position, Restored, Write}
 
 use crate::error::StorageError;
 use crate::storage::{
-    Bootstrap, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
+    LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
 };
 
 /// Remembers in memory. Clones share what they hold, so that a replica can be started again on a clone of its
@@ -51,15 +51,9 @@ impl MemoryStorage {
 }
 
 impl Storage for MemoryStorage {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         let mut disk = self.disk();
-        let identity = disk.identity.get_or_insert_with(|| Identity {
-            cluster: bootstrap.cluster,
-            replica: bootstrap.replica,
-            directory_id: bootstrap.directory_id,
-            boot: 0,
-            initial_members: bootstrap.initial_members.clone(),
-        });
+        let identity = disk.identity.get_or_insert_with(|| bootstrap.clone());
         if identity.cluster != bootstrap.cluster || identity.replica != bootstrap.replica {
             return Err(StorageError::fatal(format!(
                 "this memory belongs to replica {} of another cluster or group; give every replica its own",

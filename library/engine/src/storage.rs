@@ -3,7 +3,7 @@
 use std::io::{self, Read, Seek, Write as _};
 use std::sync::Arc;
 
-use little_raft_core::{Member, Position, ReplicaId};
+use little_raft_core::Position;
 
 use crate::error::StorageError;
 
@@ -15,16 +15,19 @@ pub use little_raft_core::{Base, Entry, EntryKind, HardState, Identity, Restored
 /// One thread uses it at a time: the log writer. Others read through [`reader`](Self::reader) and keep snapshots
 /// through [`snapshots`](Self::snapshots), while the log writer goes on.
 pub trait Storage: Send + 'static {
-    /// Called once, before anything else: finds or makes what is remembered, and counts the start ([`Identity::boot`]
-    /// durably rises by one).
+    /// Opens or creates the storage. It is called once, before any other method but
+    /// [`identity`](Self::identity).
     ///
-    /// At the first start, `Restored::default()` will do. Later, too, it may leave out what follows from the rest: if
-    /// [`tail`](Restored::tail) is the whole log, only that, the hard state and the base are needed. A replica doesn't start on
-    /// parts that contradict each other.
+    /// A new storage records `bootstrap` as its identity, and an existing one keeps its own. In both
+    /// cases, it durably increments [`Identity::boot`], which is 0 in `bootstrap`.
+    ///
+    /// A new storage returns `Restored::default()`. If [`tail`](Restored::tail) is the whole log, an
+    /// existing one only needs to add the hard state and the base. A replica refuses to start if
+    /// the parts contradict each other.
     ///
     /// # Errors
-    /// When what is there is damaged, in use, or belongs to another cluster or replica than `bootstrap` says.
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError>;
+    /// If the storage is corrupt, is in use, or belongs to another cluster or replica.
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError>;
 
     /// The identity of the replica that it belongs to, if it was opened before. May be called before [`open`](Self::open).
     /// Only a replica that joins a group needs it: at its first start it asks the group's members instead.
@@ -56,19 +59,6 @@ pub trait Storage: Send + 'static {
 
     /// Keeps the snapshots.
     fn snapshots(&self) -> Arc<dyn SnapshotFiles>;
-}
-
-/// The identity for which a storage is opened. A new storage records it; an old one compares it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bootstrap {
-    /// The cluster: see `cluster_id`.
-    pub cluster: u64,
-    /// The replica.
-    pub replica: ReplicaId,
-    /// The id of a new data directory; an old one keeps its own.
-    pub directory_id: u64,
-    /// The members the group begins with.
-    pub initial_members: Vec<Member>,
 }
 
 /// The contents of a storage when it is opened.

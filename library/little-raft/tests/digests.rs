@@ -15,7 +15,7 @@ use little_raft::internals::Campaign;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::status::{Event, RaftEvent, State};
 use little_raft::storage::{
-    Bootstrap, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use little_raft::{Context, Replica};
 
@@ -222,7 +222,7 @@ struct Counted {
 }
 
 impl Storage for Counted {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         Storage::open(&mut self.storage, bootstrap)
     }
 

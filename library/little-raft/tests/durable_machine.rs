@@ -17,7 +17,7 @@ use little_raft::error::{StartError, StorageError};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Position, Stager};
 use little_raft::status::State;
-use little_raft::storage::{Base, Bootstrap, MemoryStorage, Storage};
+use little_raft::storage::{Base, Identity, MemoryStorage, Storage};
 use little_raft_core::{Config, Member, Membership, Now};
 use little_raft_engine::{ApplyWork, FullSnapshot, Opening, Sessions};
 
@@ -83,11 +83,12 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
 }
 
 fn snapshots_in(storage: &MemoryStorage, cluster: u64) -> usize {
-    let bootstrap = Bootstrap {
+    let bootstrap = Identity {
         cluster,
         replica: ReplicaId(3),
         directory_id: 1,
         initial_members: Vec::new(),
+        boot: 0,
     };
     let opened = Storage::open(&mut storage.clone(), &bootstrap);
     opened.expect("it is whole").snapshots.len()
@@ -121,11 +122,12 @@ fn a_durable_machine_starts_again_after_its_log_was_cut() {
     assert_eq!(outcome(replica.propose("+1".into())), Ok(51));
     stop([replica]);
 
-    let bootstrap = Bootstrap {
+    let bootstrap = Identity {
         cluster,
         replica: ReplicaId(1),
         directory_id: 1,
         initial_members: Vec::new(),
+        boot: 0,
     };
     let log = Storage::open(&mut WalStorage::new(&dir.0), &bootstrap).expect("it is whole");
     assert!(log.restored.base.position.index > 1, "it was not cut");
@@ -205,11 +207,12 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
         directory_id: Some(1),
         ..Member::voter(1, "")
     };
-    let bootstrap = Bootstrap {
+    let bootstrap = Identity {
         cluster: 1,
         replica: member.id,
         directory_id: 1,
         initial_members: vec![member.clone()],
+        boot: 0,
     };
     let start = || {
         let mut machine = Counter::open(&disk);

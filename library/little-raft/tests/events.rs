@@ -14,7 +14,7 @@ use little_raft::error::{StopReason, StorageError};
 use little_raft::internals::{Campaign, StepDown, VoteRefusal};
 use little_raft::status::{Event, RaftEvent, Stage, State};
 use little_raft::storage::{
-    Bootstrap, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use little_raft_tools::record;
 
@@ -237,7 +237,7 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
 struct Narrow(MemoryStorage, Arc<AtomicBool>);
 
 impl Storage for Narrow {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         Storage::open(&mut self.0, bootstrap)
     }
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {

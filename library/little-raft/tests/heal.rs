@@ -17,7 +17,7 @@ use little_raft::error::{StartError, StopReason, StorageError};
 use little_raft::internals::{Damage, HealError, Healing, WalStorage};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::Event;
-use little_raft::storage::{Bootstrap, Storage, Write};
+use little_raft::storage::{Identity, Storage, Write};
 use little_raft::{Builder, Replica};
 use little_raft_tools::recover::inspect_group;
 
@@ -564,11 +564,12 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
 fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     let dir = Dir::new("heal-failed-write");
     let mut storage = WalStorage::new(dir.0.join("log")).without_threads();
-    let bootstrap = Bootstrap {
+    let bootstrap = Identity {
         cluster: 1,
         replica: ReplicaId(1),
         directory_id: 1,
         initial_members: Vec::new(),
+        boot: 0,
     };
     storage.open(&bootstrap).expect("opens");
     fs::remove_dir_all(&dir.0).expect("deletes");

@@ -11,7 +11,7 @@ use little_raft::cluster::MemoryCluster;
 use little_raft::error::{StartError, StorageError};
 use little_raft::raw::Position;
 use little_raft::storage::{
-    Bootstrap, LogReader, MemoryStorage, Opened, Restored, SnapshotFiles, Space, Storage, Write,
+    Identity, LogReader, MemoryStorage, Opened, Restored, SnapshotFiles, Space, Storage, Write,
 };
 
 /// A storage that restores its state as `change` alters it.
@@ -21,7 +21,7 @@ struct Changed {
 }
 
 impl Storage for Changed {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         let mut opened = Storage::open(&mut self.storage, bootstrap)?;
         (self.change)(&mut opened);
         Ok(opened)
@@ -107,7 +107,7 @@ fn a_storage_that_contradicts_itself_is_refused_and_the_part_is_named() {
 struct Counted(MemoryStorage, Arc<dyn SnapshotFiles>);
 
 impl Storage for Counted {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         Storage::open(&mut self.0, bootstrap)
     }
 

@@ -3,7 +3,7 @@
 use little_raft::cluster::{ReplicaId, Witness};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Position, Snapshot};
-use little_raft::storage::{Base, Bootstrap, Storage};
+use little_raft::storage::{Base, Identity, Storage};
 use little_raft_core::message::{Content, InstallSnapshot, SnapshotOutcome};
 use little_raft_engine::{EngineInput, FileWork, Files, FullSnapshot};
 
@@ -71,11 +71,12 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
     );
     let restart = || {
         let mut storage = WalStorage::new(&dir).without_threads();
-        let opened = storage.open(&Bootstrap {
+        let opened = storage.open(&Identity {
             cluster: 1,
             replica: ReplicaId(1),
             directory_id: 1,
             initial_members: Vec::new(),
+            boot: 0,
         });
         opened.expect("it opens");
         (Files::new(storage.reader(), storage.snapshots()), storage)

@@ -15,7 +15,7 @@ use little_raft::cluster::{Codec, MemberChange, Message, ReplicaId, Role};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Position, RawStateMachine};
 use little_raft::status::State;
-use little_raft::storage::{Base, Bootstrap, Opened, Storage};
+use little_raft::storage::{Base, Identity, Opened, Storage};
 use little_raft_net::{Handler, Hello, Options, Refusal, Tcp};
 use little_raft_tools::RecoverError;
 use little_raft_tools::recover::{Recovery, inspect_group, recover_group};
@@ -230,11 +230,12 @@ fn what_was_not_committed_yet_counts() {
 
 fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
     let cluster = inspect_group(dir(at, id)).expect("it is looked at").cluster;
-    let bootstrap = Bootstrap {
+    let bootstrap = Identity {
         cluster,
         replica: ReplicaId(id),
         directory_id: 1,
         initial_members: Vec::new(),
+        boot: 0,
     };
     let mut storage = WalStorage::new(dir(at, id));
     let opened = storage.open(&bootstrap).expect("it is opened");

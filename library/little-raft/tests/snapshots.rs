@@ -14,7 +14,7 @@ use little_raft::error::StorageError;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
 use little_raft::status::State;
 use little_raft::storage::{
-    Bootstrap, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write as LogWrite,
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write as LogWrite,
 };
 use little_raft::{Builder, Context, Replica};
 
@@ -163,7 +163,7 @@ struct Hanging {
 }
 
 impl Storage for Hanging {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         Storage::open(&mut self.memory, bootstrap)
     }
     fn append(&mut self, writes: &[LogWrite]) -> Result<Space, StorageError> {

@@ -16,7 +16,7 @@ use little_raft::error::StorageError;
 use little_raft::internals::{TcpCluster, WalStorage};
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::storage::{
-    Bootstrap, Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use little_raft::testing::{self, Broken};
 use little_raft::{Cluster, Context};
@@ -78,7 +78,7 @@ enum Mistake {
 }
 
 impl Storage for Wrong {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         let mut opened = Storage::open(&mut self.0, bootstrap)?;
         match self.1 {
             Mistake::ForgetsVotes => opened.restored.hard_state.vote = None,

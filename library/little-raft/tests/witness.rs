@@ -15,7 +15,7 @@ use little_raft::internals::WalStorage;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft::storage::{
-    Bootstrap, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use little_raft::{Builder, Replica};
 use little_raft_core::{Base, HardState, Member, Membership, Position};
@@ -71,7 +71,7 @@ struct Seen {
 }
 
 impl Storage for Seen {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         let opened = self.log.open(bootstrap)?;
         let _ = self.reader.set(self.log.reader());
         Ok(opened)
@@ -396,11 +396,12 @@ fn a_witness_starts_with_a_membership_of_a_former_replica() {
         base: Some(Box::new(base)),
         entries: [].into(),
     };
-    let bootstrap = Bootstrap {
+    let bootstrap = Identity {
         cluster: identity.cluster,
         replica: identity.replica,
         initial_members: identity.initial_members,
         directory_id: identity.directory_id,
+        boot: 0,
     };
     log.open(&bootstrap).expect("it opens");
     log.append(&[write]).expect("it has room");

@@ -24,7 +24,7 @@ use little_raft::internals::staged;
 use little_raft_engine::error::StorageError;
 use little_raft_engine::identity::cluster_id;
 use little_raft_engine::raw::{LibraryState, RawStateMachine};
-use little_raft_engine::storage::{Bootstrap, Storage, save};
+use little_raft_engine::storage::{Identity, Storage, save};
 use little_raft_engine::{FullSnapshot, Sessions, Versions};
 
 /// The position after which the log of a restored group begins.
@@ -253,11 +253,12 @@ fn make(dir: &Path, restoration: &Restoration) -> Result<WalStorage, RecoverErro
         return Err(RecoverError::Exists { dir: dir.into() });
     }
     let mut storage = WalStorage::new(dir);
-    storage.open(&Bootstrap {
+    storage.open(&Identity {
         cluster: restoration.members_hash(),
         replica,
         initial_members: restoration.members.clone(),
         directory_id: random(),
+        boot: 0,
     })?;
     storage.append(&[restoration.beginning()])?;
     Ok(storage)

@@ -12,7 +12,7 @@ use thiserror::Error;
 use crate::error::{StartError, StorageError};
 use crate::snapshots::pieces;
 use crate::starting::opened;
-use crate::storage::{Bootstrap, SnapshotFiles, Storage};
+use crate::storage::{SnapshotFiles, Storage};
 
 /// The open storage of a replica that lacks the state from which its log continues.
 pub struct MissingState {
@@ -48,7 +48,7 @@ impl MissingState {
     ///
     /// # Errors
     /// If the log is not whole either.
-    pub fn open(mut storage: Box<dyn Storage>, bootstrap: &Bootstrap) -> Result<Self, StartError> {
+    pub fn open(mut storage: Box<dyn Storage>, bootstrap: &Identity) -> Result<Self, StartError> {
         let mut opened = storage.open(bootstrap)?;
         opened::complete(&mut opened);
         opened::check(&opened, bootstrap.replica)?;

@@ -15,7 +15,7 @@ use crate::raw::RawStateMachine;
 use crate::snapshots::files::Files;
 use crate::starting::recovery::{Recovery, newest_membership, recover};
 use crate::starting::{opened, version};
-use crate::storage::{Bootstrap, LogReader, Opened, SnapshotFiles, Storage};
+use crate::storage::{LogReader, Opened, SnapshotFiles, Storage};
 
 /// A replica whose storage is open, and whose machine is at what is remembered.
 pub struct Opening {
@@ -48,7 +48,7 @@ impl Opening {
     /// When storage, snapshots or machine fail, or contradict each other or `bootstrap`. Each error says what to do.
     pub fn open<M: RawStateMachine>(
         mut storage: Box<dyn Storage>,
-        bootstrap: &Bootstrap,
+        bootstrap: &Identity,
         machine: &mut M,
         now: Now,
     ) -> Result<Self, StartError> {

@@ -15,13 +15,13 @@ use crate::random::random;
 use little_raft_engine::Opening;
 use little_raft_engine::error::StartError;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::storage::{Bootstrap, Storage};
+use little_raft_engine::storage::{Identity, Storage};
 
 /// An initial member that must not begin without the others waits this long for them: a hundred years.
 pub(super) const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// A storage that is open, the identity that was asked of it, and the mark as it is to be now.
-pub(super) type Open = (Opening, Bootstrap, Option<Mark>);
+pub(super) type Open = (Opening, Identity, Option<Mark>);
 
 impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as
@@ -94,7 +94,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Returns the identity to ask of the storage, and the mark as it is to be now.
-    fn identify(&mut self, storage: &dyn Storage) -> Result<(Bootstrap, Option<Mark>), StartError> {
+    fn identify(&mut self, storage: &dyn Storage) -> Result<(Identity, Option<Mark>), StartError> {
         let mark = self.healing.as_ref().map(Healing::former_mark);
         let mut mark = mark.transpose()?.flatten();
         // Rule 13: an empty former member begins a new group only together with all others. Any of them may have the data.
@@ -103,12 +103,13 @@ impl<M: RawStateMachine> Builder<M> {
             Some(mark) => self.cluster_of_former_member(storage, mark)?,
             None => self.described_cluster(storage)?,
         };
-        let bootstrap = Bootstrap {
+        let bootstrap = Identity {
             cluster,
             replica: self.id,
             directory_id: random(),
             initial_members,
-        };
+boot: 0,
+};
         Ok((bootstrap, mark))
     }
 

@@ -115,6 +115,7 @@ impl TcpCluster {
 /// Returns the replica that listens for its peers at `address`, a `host:port`, or `None` if none answers within `timeout`.
 /// Blocks. If the replicas speak TLS, it needs certificates.
 #[cfg(feature = "internals")]
+#[cfg(feature = "internals")]
 pub fn who_listens(address: &str, timeout: Duration, tls: Option<&Tls>) -> Option<ReplicaId> {
     let hello = little_raft_net::ask(address, timeout, tls).ok()?;
     Some(hello.replica)

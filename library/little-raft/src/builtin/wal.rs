@@ -13,7 +13,7 @@ use little_raft_wal::{
 use super::upkeep::Upkeep;
 use little_raft_engine::error::StorageError;
 use little_raft_engine::storage::{
-    Arriving, Bootstrap, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space,
+    Arriving, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space,
     Storage,
 };
 
@@ -82,6 +82,7 @@ impl WalStorage {
     }
 
     /// Does the log's upkeep within [`append`](Storage::append), without a thread: slower, and the same in every run.
+    #[cfg(feature = "internals")]
     pub fn without_threads(mut self) -> Self {
         self.has_threads = false;
         self
@@ -93,7 +94,7 @@ impl WalStorage {
 }
 
 impl Storage for WalStorage {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         let whose = little_raft_wal::Bootstrap {
             cluster: bootstrap.cluster,
             replica: bootstrap.replica,

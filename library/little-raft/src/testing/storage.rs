@@ -10,7 +10,7 @@ use little_raft_core::{
 
 use super::{Broken, broken, ensure};
 use little_raft_engine::error::StorageError;
-use little_raft_engine::storage::{Bootstrap, Opened, SnapshotFiles, Storage};
+use little_raft_engine::storage::{Identity, Opened, SnapshotFiles, Storage};
 
 const OPENS: &str = "a storage opens with nothing in it, and again with what it has";
 const BELONGS: &str = "a storage keeps its identity, and opens for no other replica or cluster";
@@ -60,13 +60,14 @@ struct Place<'a> {
     number: u64,
 }
 
-fn bootstrap() -> Bootstrap {
-    Bootstrap {
+fn bootstrap() -> Identity {
+    Identity {
         cluster: 7,
         replica: ReplicaId(1),
         directory_id: 9,
         initial_members: vec![Member::voter(1, "here")],
-    }
+boot: 0,
+}
 }
 
 fn entry(index: u64, term: u64) -> Entry {
@@ -93,7 +94,7 @@ impl Place<'_> {
     /// Opens it as the same replica. The new directory id must not count.
     fn start(&mut self) -> Result<(Box<dyn Storage>, Opened), Broken> {
         let mut storage = (self.open)();
-        let bootstrap = Bootstrap {
+        let bootstrap = Identity {
             directory_id: 9 + self.boot,
             ..bootstrap()
         };
@@ -111,11 +112,11 @@ impl Place<'_> {
 
     fn refuses(&mut self) -> Result<(), Broken> {
         let others = [
-            Bootstrap {
+            Identity {
                 cluster: 8,
                 ..bootstrap()
             },
-            Bootstrap {
+            Identity {
                 replica: ReplicaId(2),
                 ..bootstrap()
             },

@@ -13,7 +13,7 @@ use little_raft::error::StopReason;
 use little_raft::internals::{Campaign, WalStorage};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::{Event, RaftEvent, State};
-use little_raft::storage::{Base, Bootstrap, SnapshotFiles, Storage, Write};
+use little_raft::storage::{Base, Identity, SnapshotFiles, Storage, Write};
 use little_raft_core::message::SnapshotOutcome;
 use little_raft_core::{Config, Entry, Input, Now};
 use little_raft_engine::storage::save;
@@ -46,7 +46,7 @@ pub(super) enum Part {
 /// The settings of a replica.
 #[derive(Clone, Debug)]
 pub(super) struct Setup {
-    pub(super) bootstrap: Bootstrap,
+    pub(super) bootstrap: Identity,
     pub(super) is_witness: bool,
     /// Whether it heals by itself. If not, an operator replaces it.
     pub(super) heals: bool,

@@ -11,7 +11,7 @@ use little_raft::error::StopReason;
 use little_raft::internals::cluster_id;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft::storage::Bootstrap;
+use little_raft::storage::Identity;
 use little_raft_core::{Entry, Input, Leases, Now};
 use little_raft_engine::{ApplierConfig, EngineConfig, EngineInput};
 use little_raft_tools::record::playback::{self, Record};
@@ -426,11 +426,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let random = &mut self.random;
         let directory_id = random.next() | 1;
         let mut sizes = Random::new(!directory_id);
-        let bootstrap = Bootstrap {
+        let bootstrap = Identity {
             cluster: self.cluster,
             replica: ReplicaId(id),
             directory_id,
             initial_members,
+            boot: 0,
         };
         let setup = Setup {
             bootstrap,

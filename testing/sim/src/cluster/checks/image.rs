@@ -8,9 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use little_raft::cluster::Membership;
 use little_raft::error::StorageError;
 use little_raft::raw::Position;
-use little_raft::storage::{
-    Base, Bootstrap, LogReader, Opened, SnapshotFiles, Space, Storage, Write,
-};
+use little_raft::storage::{Base, LogReader, Opened, SnapshotFiles, Space, Storage, Write};
 use little_raft_core::{HardState, Identity, Restored};
 
 use super::restart::Kept;
@@ -188,7 +186,7 @@ pub(in crate::cluster) struct Watched<S> {
 }
 
 impl<S: Storage> Storage for Watched<S> {
-    fn open(&mut self, bootstrap: &Bootstrap) -> Result<Opened, StorageError> {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         let opened = self.storage.open(bootstrap)?;
         let mut log = self.durable.look();
         self.durable.kept().compare(&log, &opened.restored);
