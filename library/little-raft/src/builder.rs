@@ -221,13 +221,8 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Sets the heartbeat interval and the election timeout, which default to 50 ms and 400 ms. Use
-<<<<<<< HEAD
     /// the same values on all replicas. [`Replica::set_timing`] overrides them. Starting fails
     /// if [`Timing::check`] rejects them.
-=======
-    /// the same values on all replicas. [`Replica::set_timing`] overrides them. Starting fails if
-    /// [`Timing::check`] rejects them.
->>>>>>> docs
     pub fn timing(mut self, timing: Timing) -> Self {
         self.timing = timing;
         self

@@ -108,8 +108,8 @@ impl<M: RawStateMachine> Builder<M> {
             replica: self.id,
             directory_id: random(),
             initial_members,
-boot: 0,
-};
+            boot: 0,
+        };
         Ok((bootstrap, mark))
     }
 

@@ -13,8 +13,7 @@ use little_raft_wal::{
 use super::upkeep::Upkeep;
 use little_raft_engine::error::StorageError;
 use little_raft_engine::storage::{
-    Arriving, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space,
-    Storage,
+    Arriving, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
 };
 
 /// The log's upkeep runs after so many bytes at the latest.

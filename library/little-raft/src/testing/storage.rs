@@ -66,8 +66,8 @@ fn bootstrap() -> Identity {
         replica: ReplicaId(1),
         directory_id: 9,
         initial_members: vec![Member::voter(1, "here")],
-boot: 0,
-}
+        boot: 0,
+    }
 }
 
 fn entry(index: u64, term: u64) -> Entry {
