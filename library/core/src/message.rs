@@ -315,7 +315,7 @@ impl Message {
     pub const OVERHEAD_BYTES: usize = 256;
 
     /// The version of this layout. It is the first byte of every encoded message.
-    pub const VERSION: u8 = 4;
+    pub const VERSION: u8 = 5;
 }
 
 codec_struct! {

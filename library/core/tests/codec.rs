@@ -448,7 +448,7 @@ fn the_bytes_of_a_message_are_these() {
         bytes.collect()
     };
     let expected = [
-        "04".to_owned(),                     // version
+        "05".to_owned(),                     // version
         numbers(&[9, 2, 3, 0xf0, 0xb0]),     // cluster, from, to, from_directory_id, bound_in
         "01".to_owned() + &numbers(&[0xf1]), // to_directory_id
         numbers(&[4, 7]),                    // boot, term
