@@ -206,6 +206,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// # let members = [(1, "10.0.0.1:7001")];
     /// use little_raft::config::Tls;
     ///
+    /// # #[cfg(feature = "tls")]
     /// let replica = Replica::builder(1)
     ///     .members(members)
     ///     .tls(Tls::from_files("replica.pem", "replica.key", "ca.pem"))

@@ -29,11 +29,10 @@ const KEEPS: &str = "of snapshots, only the newest is needed and the one before 
 /// This can't check that `append` flushes: no test can, without cutting the power.
 ///
 /// ```
-/// # let dir = std::env::temp_dir().join(format!("storage-suite-{}", std::process::id()));
-/// use little_raft::internals::WalStorage;
+/// use little_raft::storage::MemoryStorage;
 ///
-/// little_raft::testing::storage(|| WalStorage::new(&dir)).unwrap();
-/// # std::fs::remove_dir_all(dir).unwrap();
+/// let disk = MemoryStorage::new();
+/// little_raft::testing::storage(|| disk.clone()).unwrap();
 /// ```
 ///
 /// # Errors
