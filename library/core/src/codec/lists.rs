@@ -7,7 +7,7 @@ use crate::*;
 // These types are on the wire and on disk.
 
 codec_enum! {
-    EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Session = 4, Digest = 5, Wake = 6, Skip = 7, Version = 8 }
+    EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Version = 3, Session = 4, Digest = 5, Wake = 6, Skip = 7 }
     Role as "member role" { Voter = 0, Learner = 1 }
     Refusal as "refusal" {
         NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, OtherVersion(version) = 4, Change(error) = 5, Gap(last) = 6,
