@@ -3,11 +3,11 @@
 use std::io::{self, Read};
 use std::time::Duration;
 
-use little_raft::{Context, Replica};
 use little_raft::cluster::MemoryCluster;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::status::State;
 use little_raft::storage::MemoryStorage;
+use little_raft::{Context, Replica};
 
 use crate::Client;
 
@@ -24,7 +24,7 @@ impl Group {
                 .members((1..=3u64).map(|id| (id, "")))
                 .storage(MemoryStorage::new())
                 .cluster(hub.link(id))
-                .start(Machine(0))
+                .start(|| Machine(0))
                 .expect("it starts")
         });
         let replicas = replicas.collect();
@@ -69,10 +69,9 @@ impl RawStateMachine for Machine {
 
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
-
     fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<()> {
         self.0 += 1;
-Ok(())
+        Ok(())
     }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
