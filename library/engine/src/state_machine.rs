@@ -206,17 +206,46 @@ pub struct ClonedState<M>(M);
 
 impl<M: StateMachine> Snapshot for ClonedState<M> {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        if !M::VERIFY_SNAPSHOTS {
-            let mut out = BufWriter::new(out);
-            serialize(&self.0, &mut out, STATE_DEPTH_MAX)?;
-            return out.flush();
-        }
-        // The log is deleted in favour of this snapshot, so prove first that it is usable.
-        let mut bytes = Vec::new();
-        serialize(&self.0, &mut bytes, STATE_DEPTH_MAX)?;
-        deserialize::<M>(&bytes[..], STATE_DEPTH_MAX).map_err(|error| {
+        let copy = M::VERIFY_SNAPSHOTS.then(Vec::new);
+        let mut tee = BufWriter::new(Tee { out, copy });
+        serialize(&self.0, &mut tee, STATE_DEPTH_MAX)?;
+        let Tee { out, copy } = tee.into_inner().map_err(io::IntoInnerError::into_error)?;
+        let Some(bytes) = copy else { return Ok(()) };
+        // The log is deleted in favour of this snapshot, so prove that it is usable. After an
+        // error, the snapshot lacks its checksum and is discarded.
+        let input = BufReader::new(WhileWritable(&bytes[..], out));
+        let decoded = deserialize::<M>(input, STATE_DEPTH_MAX);
+        decoded.map(drop).map_err(|error| {
             io::Error::other(format!("the serialized state cannot be decoded: {error}"))
-        })?;
-        out.write_all(&bytes)
+        })
+    }
+}
+
+/// A writer that optionally keeps a copy of its output.
+struct Tee<'a> {
+    out: &'a mut dyn Write,
+    copy: Option<Vec<u8>>,
+}
+
+impl Write for Tee<'_> {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.out.write_all(data)?;
+        if let Some(copy) = &mut self.copy {
+            copy.extend_from_slice(data);
+        }
+        Ok(data.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+/// A reader that fails once the writer does, which is how a stopping replica cancels a snapshot.
+struct WhileWritable<'a>(&'a [u8], &'a mut dyn Write);
+
+impl Read for WhileWritable<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1.write(&[]).and_then(|_| self.0.read(buffer))
     }
 }

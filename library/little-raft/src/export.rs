@@ -43,6 +43,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// # Errors
     /// If the log no longer has the first entry or cannot be read, or the replica has stopped.
     pub fn export_entries(&self, first: u64, bytes_max: usize) -> Pending<Vec<Entry>, ReadError> {
-        self.runtime().applied_entries(first, bytes_max)
+        self.runtime()
+            .applied_entries(first, bytes_max, |_, entries| entries)
     }
 }

@@ -88,6 +88,7 @@ mod builder;
 mod builtin;
 mod client;
 mod clock;
+mod command;
 #[cfg(feature = "internals")]
 mod export;
 mod heal;

@@ -139,7 +139,10 @@ fn content(file: &dyn DiskFile) -> io::Result<Option<Bytes>> {
 ///
 /// # Errors
 /// If there is no record at `data_dir`, or all of it is of other versions.
-#[cfg_attr(not(feature = "internals"), expect(dead_code, reason = "only the tools read"))]
+#[cfg_attr(
+    not(feature = "internals"),
+    expect(dead_code, reason = "only the tools read")
+)]
 pub fn read(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<Vec<Bytes>>> {
     let dir = data_dir.join(FOLDER);
     let mut pieces = Vec::new();

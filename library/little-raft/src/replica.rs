@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use little_raft_core::{Codec, EntryKind, Membership, ReplicaId, Timing};
 
+use crate::command::{EncodedCommand, encode};
 use crate::lifecycle::Lifecycle;
 use crate::members::MemberChange;
 use crate::runtime::Runtime;
@@ -16,7 +17,7 @@ use little_raft_engine::pending::{Answer, Pending};
 use little_raft_engine::proposal::{Committed, ProposeOptions};
 use little_raft_engine::raw::{InMemory, RawStateMachine};
 use little_raft_engine::read::{Look, Stale};
-use little_raft_engine::session::{Once, Session};
+use little_raft_engine::session::Session;
 use little_raft_engine::stopwatch::Stopwatch;
 use little_raft_engine::{
     ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
@@ -127,42 +128,37 @@ impl<M: RawStateMachine> Replica<M> {
         waiter: Waiter<M::Response>,
         stopwatch: Option<Stopwatch>,
     ) {
-        match self.encode(command, options.once) {
-            Ok((kind, payload)) => {
-                let mut proposal = Submission::new(kind, payload, waiter);
-                (proposal.term, proposal.within) = (options.term, options.within);
-                proposal.stopwatch = stopwatch;
-                proposal.min_version = M::min_version(command);
-                self.runtime().input(EngineInput::Propose(proposal));
-            }
-            Err(error) => waiter.fail(error),
+        match encode::<M>(command) {
+            Ok(encoded) => self.submit_encoded(encoded, options, waiter, stopwatch),
+            Err(error) => waiter.fail(ProposeError::InvalidCommand(error.to_string().into())),
         }
     }
 
-    /// Returns the entry for a command.
-    fn encode(
+    pub(crate) fn submit_encoded(
         &self,
-        command: &M::Command,
-        once: Option<Once>,
-    ) -> Result<(EntryKind, Bytes), ProposeError> {
-        let invalid =
-            |error: std::io::Error| ProposeError::InvalidCommand(error.to_string().into());
-        let payload = (M::COMMAND_ENCODING.encode)(command).map_err(invalid)?;
-        // A committed command that no replica can decode would block the whole cluster.
-        (M::COMMAND_ENCODING.decode)(&payload).map_err(invalid)?;
-        let (kind, payload) = match once {
-            Some(_) if M::RESPONSE_ENCODING.is_none() => return Err(ProposeError::NoSessions),
+        command: EncodedCommand,
+        options: ProposeOptions,
+        waiter: Waiter<M::Response>,
+        stopwatch: Option<Stopwatch>,
+    ) {
+        let (kind, payload) = match options.once {
+            Some(_) if M::RESPONSE_ENCODING.is_none() => {
+                return waiter.fail(ProposeError::NoSessions);
+            }
             Some(once) => (
                 EntryKind::Session,
-                SessionCommand::Once(once, payload).to_bytes(),
+                SessionCommand::Once(once, command.bytes).to_bytes(),
             ),
-            None => (EntryKind::Command, payload),
+            None => (EntryKind::Command, command.bytes),
         };
         let (bytes, bytes_max) = (payload.len(), self.handle.command_bytes_max);
         if bytes > bytes_max {
-            return Err(ProposeError::TooLarge { bytes, bytes_max });
+            return waiter.fail(ProposeError::TooLarge { bytes, bytes_max });
         }
-        Ok((kind, payload))
+        let mut proposal = Submission::new(kind, payload, waiter);
+        (proposal.term, proposal.within) = (options.term, options.within);
+        (proposal.stopwatch, proposal.min_version) = (stopwatch, command.min_version);
+        self.runtime().input(EngineInput::Propose(proposal));
     }
 
     /// Registers a [`Session`], which makes it safe to retry a command on any replica.

@@ -16,6 +16,7 @@ use crate::runtime::Runtime;
 use little_raft_engine::error::{MembersError, ProposeError, ReadError};
 use little_raft_engine::proposal::ProposeOptions;
 use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{Answer, Waiter};
 
 type Reply = Result<Bytes, Failure>;
 
@@ -49,21 +50,21 @@ fn serve<M: RawStateMachine>(
             let registered = registered.wait().map_err(Failure::from);
             registered.map(|session| session.id().to_bytes())
         }
-        Request::Propose { once, command } => {
-            let Ok(command) = (M::COMMAND_ENCODING.decode)(&command) else {
+        Request::Propose { once, mut command } => {
+            let Ok(decoded) = (M::COMMAND_ENCODING.decode)(&command.bytes) else {
                 let text = "the replicas don't know this command; upgrade them first";
                 return Some(Err(Failure::Refused(text.into())));
             };
             let options = ProposeOptions::new().once(once).within(time);
             let replica = replica()?;
-            let (proposed, bytes_max) = (
-                replica.propose_with(command, options),
-                replica.command_bytes_max(),
-            );
+            command.min_version = command.min_version.max(M::min_version(&decoded));
+            let (answer, proposed) = Answer::new();
+            replica.submit_encoded(command, options, Waiter::Response(answer), None);
+            let bytes_max = replica.command_bytes_max();
             drop(replica);
-            proposed.wait().map_err(Failure::from).and_then(|done| {
+            proposed.wait().map_err(Failure::from).and_then(|response| {
                 let codec = M::RESPONSE_ENCODING.expect("without one, no command has a name");
-                let response = (codec.encode)(&done.response).map_err(|error| {
+                let response = (codec.encode)(&response).map_err(|error| {
                     Failure::NoReply(format!("cannot encode the response: {error}"))
                 })?;
                 match response.len() > bytes_max {
@@ -212,6 +213,7 @@ impl From<ProposeError> for Failure {
             // Another attempt would end in the same way.
             ProposeError::TooLarge { .. }
             | ProposeError::Settled { .. }
+            | ProposeError::NumberTaken { .. }
             | ProposeError::InvalidCommand(_)
             | ProposeError::UpgradeRequired { .. }
             | ProposeError::Skipped

@@ -504,7 +504,7 @@ mod tests {
         for _ in 0..100 {
             drop(shared.when(|_| None::<()>));
         }
-        shared.set_repair(None);
+        shared.look_at_conditions();
         assert_eq!(shared.lock().conditions.len(), 1);
         shared.stopped(StopReason::Requested, None);
         assert!(waiting.wait().is_ok());

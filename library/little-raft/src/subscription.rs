@@ -9,12 +9,12 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use futures_core::Stream;
 use little_raft_core::{Codec, Entry, EntryKind};
-use little_raft_engine::SessionCommand;
 use little_raft_engine::context::from_unix_nanos;
 use little_raft_engine::error::{ReadError, StopReason, StorageError};
 use little_raft_engine::pending::{Pending, block_on};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::session::Once;
+use little_raft_engine::{Applier, SessionCommand};
 
 use crate::replica::Replica;
 
@@ -61,8 +61,9 @@ pub struct LogItem<C> {
     /// The session key, if the command was proposed in a session, as those of a
     /// [`Client`](crate::Client) are.
     ///
-    /// Every attempt is in the log. The state machine applies only the first with a given `session`
-    /// and `number`, and none if the session has expired.
+    /// A retry is delivered again, and the state machine has applied only the first item with a
+    /// given `session` and `number`. An attempt in an expired session is not applied and not
+    /// delivered, unless it precedes the snapshot or durable state that this replica started from.
     pub once: Option<Once>,
 }
 
@@ -87,11 +88,20 @@ pub struct Subscription<M: RawStateMachine> {
 enum Step {
     Idle,
     Waiting(Pending<(), StopReason>),
-    Reading(Pending<Vec<Entry>, ReadError>),
+    Reading(Pending<Batch, ReadError>),
+}
+
+/// The number of entries that were read, and those among them that may be delivered.
+struct Batch(u64, Vec<Entry>);
+
+fn without_rejected<M: RawStateMachine>(applier: &Applier<M>, mut entries: Vec<Entry>) -> Batch {
+    let count = entries.len() as u64;
+    entries.retain(|entry| !applier.has_rejected(entry.position.index));
+    Batch(count, entries)
 }
 
 impl<M: RawStateMachine> Subscription<M> {
-    /// Waits for the next command. It is cancel safe, and has no timeout.
+    /// Waits for the next command. It is cancel safe, has no timeout, and waits out a repair.
     ///
     /// # Errors
     /// [`ReadError::Compacted`] if the log no longer has the next entry. To catch up, read the
@@ -139,13 +149,26 @@ impl<M: RawStateMachine> Subscription<M> {
             }
             Step::Waiting(applied) => {
                 ready!(Pin::new(applied).poll(context)).map_err(|_| ReadError::Stopped)?;
-                Step::Reading(self.replica.runtime().applied_entries(next, BUFFER_BYTES))
+                Step::Reading(self.replica.runtime().applied_entries(
+                    next,
+                    BUFFER_BYTES,
+                    without_rejected,
+                ))
             }
-            Step::Reading(entries) => {
-                self.buffer = ready!(Pin::new(entries).poll(context))?.into();
-                self.next += self.buffer.len() as u64;
-                Step::Idle
-            }
+            Step::Reading(batch) => match ready!(Pin::new(batch).poll(context)) {
+                Ok(Batch(count, entries)) => {
+                    (self.next, self.buffer) = (next + count, entries.into());
+                    Step::Idle
+                }
+                // A replica has no leader during a repair, and may have applied less afterwards.
+                Err(ReadError::Repairing) => {
+                    let status = &self.replica.runtime().status;
+                    Step::Waiting(status.when(move |status| {
+                        (status.leader.is_some() && status.applied >= next).then_some(())
+                    }))
+                }
+                Err(error) => return Poll::Ready(Err(error)),
+            },
         }))
     }
 }

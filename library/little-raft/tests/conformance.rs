@@ -232,3 +232,42 @@ fn upgrade_without_comparable_commands_fails() {
     let checked = testing::upgrade(Old::default, New::<true>::default, [Command::Clear]);
     assert_broken(checked, "at least one command", "nothing");
 }
+
+#[test]
+fn min_version_above_the_declared_version_is_found() {
+    state_machine! {
+        Unversioned { value: u8 }
+        type Command = u8;
+        type Response = ();
+        fn min_version(value: &u8) -> u32 {
+            u32::from(*value)
+        }
+        fn apply(&mut self, _: u8, _: &Context) {}
+    }
+    let checked = testing::upgrade(Unversioned::default, Unversioned::default, [0, 1]);
+    assert_broken(checked, "`VERSION`", "command 1");
+}
+
+#[test]
+fn changed_timer_after_the_last_command_is_found() {
+    use std::time::{Duration, SystemTime};
+
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Alarm<const STEP: u8>(Option<SystemTime>, u8);
+    impl<const STEP: u8> StateMachine for Alarm<STEP> {
+        type Command = ();
+        type Response = ();
+        fn apply(&mut self, (): (), context: &Context) {
+            self.0 = Some(context.time + Duration::from_secs(60));
+        }
+        fn wake_at(&self) -> Option<SystemTime> {
+            self.0
+        }
+        fn wake(&mut self, _: &Context) {
+            *self = Self(None, self.1 + STEP);
+        }
+    }
+    testing::upgrade(Alarm::<1>::default, Alarm::<1>::default, [()]).unwrap();
+    let checked = testing::upgrade(Alarm::<1>::default, Alarm::<2>::default, [()]);
+    assert_broken(checked, "`Context::version`", "states differ");
+}

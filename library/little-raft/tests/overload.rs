@@ -285,3 +285,43 @@ fn timeouts_that_no_cluster_can_meet_are_rejected() {
     }
     assert_eq!(group.at(1).status().timing, timing());
 }
+
+#[test]
+fn stop_cancels_verifying_a_typed_snapshot() {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use serde::{Deserialize, Deserializer, Serialize};
+
+    const PARTS: usize = 2_000;
+    static DECODED: AtomicUsize = AtomicUsize::new(0);
+
+    #[derive(Clone, Serialize)]
+    struct Part(String);
+    impl<'de> Deserialize<'de> for Part {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            DECODED.fetch_add(1, Ordering::SeqCst);
+            std::thread::sleep(Duration::from_millis(5));
+            String::deserialize(deserializer).map(Self)
+        }
+    }
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Large(Vec<Part>);
+    impl little_raft::StateMachine for Large {
+        type Command = ();
+        type Response = ();
+        fn apply(&mut self, (): (), _: &Context) {}
+    }
+
+    let large = || Large(vec![Part("x".repeat(1_000)); PARTS]);
+    let replica = builder(&MemoryCluster::new(), 1, 1)
+        .start(large)
+        .expect("it starts");
+    outcome(replica.propose(())).expect("it is applied");
+    let snapshot = replica.take_snapshot();
+    until("it is verified", || {
+        (DECODED.load(Ordering::SeqCst) > 0).then_some(())
+    });
+    outcome(replica.stop()).expect("nothing failed");
+    assert!(outcome(snapshot).is_err());
+    assert!(DECODED.load(Ordering::SeqCst) < PARTS);
+}

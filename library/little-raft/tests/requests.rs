@@ -357,3 +357,83 @@ fn conformance_check_covers_requests() {
     });
     assert!(denies_delivery.is_err_and(|it| it.contains("not delivered")));
 }
+
+/// The old replica would decode the command without the new field.
+#[test]
+fn client_command_that_needs_a_newer_version_is_rejected() {
+    #[derive(Serialize, Deserialize)]
+    struct Add {
+        amount: u64,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct NewAdd {
+        amount: u64,
+        dry_run: bool,
+    }
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Old(u64);
+    impl StateMachine for Old {
+        type Command = Add;
+        type Response = ();
+        fn apply(&mut self, add: Add, _: &Context) {
+            self.0 += add.amount;
+        }
+    }
+    #[derive(Clone, Serialize, Deserialize)]
+    struct New;
+    impl StateMachine for New {
+        type Command = NewAdd;
+        type Response = ();
+        const VERSION: u32 = 1;
+        fn min_version(add: &NewAdd) -> u32 {
+            add.dry_run.into()
+        }
+        fn apply(&mut self, _: NewAdd, _: &Context) {}
+    }
+
+    let hub = MemoryCluster::new();
+    let replica = builder(1, &hub).members([(1, "one")]).start(Old::default);
+    let replica = replica.expect("it starts");
+    let client = Client::<New>::with_cluster(["one"], hub.link(9));
+    let add = |amount, dry_run| outcome(client.propose(NewAdd { amount, dry_run }));
+    let rejected = add(100, true);
+    assert!(
+        matches!(rejected, Err(ClientError::Refused(_))),
+        "{rejected:?}"
+    );
+    assert_eq!(add(1, false), Ok(()));
+    assert_eq!(outcome(replica.read(|it| it.0)), Ok(1));
+}
+
+/// Decoding and encoding a hash map changes its order, and with it the checksum of the command.
+#[test]
+fn client_retry_of_a_hash_map_is_recognized() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Maps(u64);
+    impl StateMachine for Maps {
+        type Command = std::collections::HashMap<u32, u32>;
+        type Response = u64;
+        fn apply(&mut self, _: Self::Command, _: &Context) -> u64 {
+            self.0 += 1;
+            self.0
+        }
+    }
+
+    let hub = MemoryCluster::new();
+    let replica = builder(1, &hub).members([(1, "one")]).start(Maps::default);
+    let _replica = replica.expect("it starts");
+    let first_proposal = std::sync::Once::new();
+    let lossy = intercept(hub.link(9), move |link, address, request, timeout| {
+        let is_proposal = request.len() > 100;
+        let mut response = link.request(address, request, timeout);
+        if is_proposal {
+            first_proposal.call_once(|| response = Err(ErrorKind::TimedOut.into()));
+        }
+        response
+    });
+    let client = Client::<Maps>::with_cluster(["one"], lossy);
+    assert_eq!(
+        outcome(client.propose((0..99).map(|it| (it, it)).collect())),
+        Ok(1)
+    );
+}

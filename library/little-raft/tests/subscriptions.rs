@@ -115,3 +115,41 @@ fn stop_ends_a_waiting_subscription() {
         Err(ReadError::Stopped)
     );
 }
+
+/// A client repeats such a command in a new session, so its key would not identify the duplicate.
+#[test]
+fn attempt_in_an_expired_session_is_not_delivered() {
+    let group = Group::new(1);
+    let replica = group.at(1);
+    let mut once = outcome(replica.register_session()).expect("it runs").once();
+    once.session += 1_000;
+    let attempt = replica.propose_with("rejected".into(), ProposeOptions::new().once(once));
+    outcome(attempt).expect_err("the session is unknown");
+    outcome(replica.propose("applied".into())).expect("it is applied");
+    let item = replica
+        .subscribe(1)
+        .blocking_recv()
+        .expect("the log has it");
+    assert_eq!(item.command, "applied");
+}
+
+#[test]
+fn full_apply_queue_does_not_end_a_subscription() {
+    let group = Group::new(1);
+    let replica = group.at(1);
+    outcome(replica.propose("one".into())).expect("it is applied");
+    let (resume, resumed) = std::sync::mpsc::channel::<()>();
+    let (enter, entered) = std::sync::mpsc::channel();
+    let _blocking = replica.read_stale(move |_| (enter.send(()), resumed.recv()));
+    entered.recv().expect("the read runs");
+    let mut reads = vec![replica.read_stale(|_| ())];
+    while !reads.last().is_some_and(|it| it.is_ready()) {
+        reads.push(replica.read_stale(|_| ()));
+    }
+
+    let mut subscription = replica.subscribe(1);
+    assert_eq!(subscription.blocking_recv(), Err(ReadError::Busy));
+    drop(resume);
+    let item = until("the queue drains", || subscription.blocking_recv().ok());
+    assert_eq!(item.command, "one");
+}

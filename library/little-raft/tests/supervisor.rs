@@ -516,3 +516,16 @@ fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
     assert!(matches!(started, Err(StartError::NoDataDir)), "{started:?}");
     assert!(!Path::new("little-raft-77").exists());
 }
+
+#[test]
+fn subscription_waits_during_a_repair() {
+    let three = Three::new("supervisor-subscription-waits");
+    three.begin_blocked_repair();
+    let mut subscription = three.third().subscribe(1);
+    let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+    assert!(
+        std::pin::pin!(subscription.recv())
+            .poll(&mut context)
+            .is_pending()
+    );
+}

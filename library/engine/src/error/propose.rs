@@ -79,7 +79,8 @@ pub enum ProposeError {
         /// The command's number.
         number: u64,
     },
-    /// Another command was proposed under this number before. This one was not applied.
+    /// An earlier attempt with this number had other bytes, so this attempt was not applied. A
+    /// retry must encode identically, which a rebuilt `HashMap` does not.
     #[error(
         "number {number} of the session stands for another command; this one was not applied, give it its own"
     )]

@@ -405,6 +405,11 @@ impl<M: RawStateMachine> Applier<M> {
         }
     }
 
+    /// Returns whether the entry at `index` is a session command that is known to be rejected.
+    pub fn has_rejected(&self, index: u64) -> bool {
+        self.state.rejected.contains(&index)
+    }
+
     /// Returns a view of all that is applied.
     pub fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
         unless_panicking(|| self.state.snapshot())

@@ -2,6 +2,7 @@
 
 use crate::machine::sessions::library_state;
 use crate::raw::Kind;
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -22,6 +23,9 @@ use crate::session::Once;
 use crate::snapshots::pieces::{self, FullSnapshot};
 use crate::waiting::outcome::{Ended, Outcome};
 
+/// How many rejected session commands are remembered for subscribers.
+const REJECTED_MAX: usize = 1 << 16;
+
 /// The replicated state.
 pub struct Replicated<M> {
     /// The user's part.
@@ -39,6 +43,8 @@ pub struct Replicated<M> {
     /// The entry whose commands the machine is applying.
     pub(super) applying: Option<EntryId>,
     pub(super) retry: Retry,
+    /// The indices of the latest session commands that were rejected since startup.
+    pub(super) rejected: BTreeSet<u64>,
 }
 
 impl<M: RawStateMachine> Replicated<M> {
@@ -55,6 +61,7 @@ impl<M: RawStateMachine> Replicated<M> {
             to_skip: Vec::new(),
             applying: None,
             retry: Retry::default(),
+            rejected: BTreeSet::new(),
         }
     }
 
@@ -329,7 +336,13 @@ impl<M: RawStateMachine> Replicated<M> {
         let (position, checksum) = (entry.position, crc32c::crc32c(payload));
         let codec = M::RESPONSE_ENCODING.ok_or_else(no_codec)?;
         match self.sessions.attempt(position.index, once, checksum) {
-            Err(error) => Ok(Err(error)),
+            Err(error) => {
+                self.rejected.insert(position.index);
+                if self.rejected.len() > REJECTED_MAX {
+                    self.rejected.pop_first();
+                }
+                Ok(Err(error))
+            }
             Ok(Some(kept)) => {
                 let response = kept.and_then(|kept| (codec.decode)(&kept).ok());
                 let number = once.number;

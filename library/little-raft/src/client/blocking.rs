@@ -12,6 +12,7 @@ use little_raft_engine::session::{Once, Session};
 use super::own_session::OwnSession;
 use super::request::{Failure, Request};
 use super::router::Router;
+use crate::command::EncodedCommand;
 use crate::transport::Cluster;
 
 /// The backoff between two attempts.
@@ -35,7 +36,11 @@ impl BlockingClient {
     }
 
     /// Proposes an encoded command in the client's session, and returns the encoded response.
-    pub(super) fn propose(&self, command: Bytes, end: Instant) -> Result<Bytes, ClientError> {
+    pub(super) fn propose(
+        &self,
+        command: EncodedCommand,
+        end: Instant,
+    ) -> Result<Bytes, ClientError> {
         loop {
             let once = self.next_key(end)?;
             let command = command.clone();

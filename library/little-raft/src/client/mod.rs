@@ -30,8 +30,9 @@ use self::pool::Pool;
 #[cfg(feature = "wal")]
 pub(crate) use self::request::About;
 use self::request::Request;
-#[cfg(feature = "net")]
 use crate::builtin::Dialer;
+#[cfg(feature = "net")]
+use crate::command::encode;
 use crate::members::MemberChange;
 use crate::transport::Cluster;
 
@@ -119,18 +120,21 @@ impl<M: RawStateMachine> Client<M> {
         let Some(decode) = M::RESPONSE_ENCODING.map(|encoding| encoding.decode) else {
             return failed(ClientError::Refused(ProposeError::NoSessions.to_string()));
         };
-        let encoded = (M::COMMAND_ENCODING.encode)(&command);
-        let checked = encoded.and_then(|it| (M::COMMAND_ENCODING.decode)(&it).map(|_| it));
-        let command = match checked {
+        let command = match encode::<M>(&command) {
             Ok(command) => command,
             Err(error) => return failed(ClientError::InvalidCommand(error.to_string().into())),
         };
-        self.run(command.len(), self.timeout, move |client, deadline| {
-            decode(&client.propose(command, deadline)?).map_err(|error| {
-                let text = format!("the command was applied, but its response is invalid: {error}");
-                ClientError::Unknown(text)
-            })
-        })
+        self.run(
+            command.bytes.len(),
+            self.timeout,
+            move |client, deadline| {
+                decode(&client.propose(command, deadline)?).map_err(|error| {
+                    let text =
+                        format!("the command was applied, but its response is invalid: {error}");
+                    ClientError::Unknown(text)
+                })
+            },
+        )
     }
 
     /// Sends a query to the leader's state machine, like

@@ -8,6 +8,8 @@ use thiserror::Error;
 
 use little_raft_engine::session::Once;
 
+use crate::command::EncodedCommand;
+
 /// A request to a replica. The time that it may take comes first on the wire. The reply is a [`Failure`], or what is named here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
@@ -16,7 +18,7 @@ pub(crate) enum Request {
     /// A new session.
     Register,
     /// A command, which counts once under this name.
-    Propose { once: Once, command: Bytes },
+    Propose { once: Once, command: EncodedCommand },
     /// A question to the leader's state machine.
     Ask(Bytes),
     /// The members as they are now.

@@ -238,19 +238,22 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Reads applied entries from `first` on. The result is empty if there are none yet.
-    pub(crate) fn applied_entries(
+    /// `select` turns them into the result.
+    pub(crate) fn applied_entries<T: Send + 'static>(
         &self,
         first: u64,
         bytes_max: usize,
-    ) -> Pending<Vec<Entry>, ReadError> {
+        select: fn(&Applier<M>, Vec<Entry>) -> T,
+    ) -> Pending<T, ReadError> {
         // The storage may still have other entries at indices that are not durable.
         let durable = self.status.get().durable;
         self.export(move |applier| {
             let entries = applier.applied_entries(first, durable, bytes_max);
-            entries.map_err(|error| match error {
-                StorageError::Compacted(_) => ReadError::Compacted { index: first },
-                error => ReadError::Storage(error),
-            })
+            match entries {
+                Ok(entries) => Ok(select(applier, entries)),
+                Err(StorageError::Compacted(_)) => Err(ReadError::Compacted { index: first }),
+                Err(error) => Err(ReadError::Storage(error)),
+            }
         })
     }
 

@@ -91,7 +91,13 @@ impl<T> Reply<T> {
 impl<T> Drop for Reply<T> {
     fn drop(&mut self) {
         if let Some(answer) = self.answer.take() {
-            answer.send(Err(closed(&self.status)));
+            // A running replica drops work only if its queue is full.
+            let is_running = !self.status.is_repairing() && self.status.stop_reason().is_none();
+            answer.send(Err(if is_running {
+                ReadError::Busy
+            } else {
+                closed(&self.status)
+            }));
         }
     }
 }

@@ -120,6 +120,13 @@ impl Step {
         Ok(response)
     }
 
+    /// Moves on to the next index and to `time`, and returns the context for a timer there.
+    pub(super) fn advance_to(&mut self, time: std::time::SystemTime) -> &Context {
+        self.context.index += 1;
+        self.context.time = self.context.time.max(time);
+        &self.context
+    }
+
     pub(super) fn failed(&self, promise: &'static str, error: std::io::Error) -> Broken {
         broken(promise, format!("command {} fails: {error}", self.number))
     }

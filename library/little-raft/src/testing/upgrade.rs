@@ -5,12 +5,16 @@ use std::fmt::Debug;
 use little_raft_engine::raw::RawStateMachine;
 
 use super::state_machine::{Step, restore, snapshot};
-use super::{Broken, ensure};
+use super::{Broken, broken, ensure};
 
 const OLD_DECODES: &str = "a command that the old version cannot apply has a higher `min_version`";
 const NEW_DECODES: &str = "the new version can apply the commands of the old version";
 const SAME_EFFECT: &str = "both versions behave identically until the cluster version rises, so a \
-                           command that uses a new field has a higher `min_version`";
+                           command that uses a new field has a higher `min_version`, and other \
+                           changes depend on `Context::version`";
+const DECLARED: &str = "no command has a `min_version` above the new `VERSION`";
+/// How many pending timers are fired after the last command. A timer may set itself again.
+const TIMERS_MAX: usize = 1_000;
 const SNAPSHOTS: &str =
     "each version restores the other's snapshots until the cluster version rises";
 const COMPARABLE: &str = "at least one command is accepted at the old version";
@@ -20,7 +24,8 @@ const COMPARABLE: &str = "at least one command is accepted at the old version";
 ///
 /// Both apply every command that the cluster would accept at the old version, according to the new
 /// version's `min_version`. After each one, their responses, digests and timers must be equal, and
-/// each must restore the other's snapshot to its own state.
+/// each must restore the other's snapshot to its own state. Commands are one second apart, and the
+/// timers that are pending after the last one are fired too.
 ///
 /// Include commands that use every new variant and field. The check then catches a change that
 /// lacks a new version, such as a field that the old version would silently ignore:
@@ -86,22 +91,36 @@ where
 {
     // The second new replica receives each command as an old replica would have proposed it.
     let (mut old_machine, mut new_machines) = (old(), [new(), new()]);
-    let mut is_compared = false;
+    let mut last_step = None;
     for (number, command) in commands.into_iter().enumerate() {
-        if New::min_version(&command) > Old::VERSION {
+        let min_version = New::min_version(&command);
+        let found = || format!("command {number} needs version {min_version}");
+        ensure(min_version <= New::VERSION, DECLARED, found)?;
+        if min_version > Old::VERSION {
             continue;
         }
         let step = Step::new::<New>(number, &command, Old::VERSION)?;
         let old_response = step.apply(&mut old_machine, OLD_DECODES)?;
-        let steps = [step.clone(), reencoded::<Old>(step)?];
+        let steps = [step.clone(), reencoded::<Old>(step.clone())?];
         for (step, machine) in steps.iter().zip(&mut new_machines) {
             let response = step.apply(machine, NEW_DECODES)?;
             compare_responses::<Old, New>(step, &old_response, &response)?;
             compare_states(step, (&old_machine, old()), (machine, new()))?;
         }
-        is_compared = true;
+        last_step = Some(step);
     }
-    ensure(is_compared, COMPARABLE, || "nothing was compared".into())
+    let mut step = last_step.ok_or_else(|| broken(COMPARABLE, "nothing was compared"))?;
+    let [mut new_machine, _] = new_machines;
+    for _ in 0..TIMERS_MAX {
+        let Some(time) = old_machine.wake_at() else {
+            break;
+        };
+        let context = step.advance_to(time);
+        old_machine.wake(context);
+        new_machine.wake(context);
+        compare_states(&step, (&old_machine, old()), (&new_machine, new()))?;
+    }
+    Ok(())
 }
 
 fn reencoded<M: RawStateMachine>(mut step: Step) -> Result<Step, Broken> {
