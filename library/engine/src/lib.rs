@@ -31,7 +31,6 @@ pub mod storage;
 mod address_changes;
 mod backlog;
 mod config;
-#[expect(clippy::module_inception, reason = "the folder's main file")]
 mod engine;
 mod inputs;
 mod joining;

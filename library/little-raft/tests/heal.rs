@@ -121,10 +121,10 @@ impl Group {
     /// Lets a replica take snapshots until its log no longer has the first commands.
     fn compact(&self, id: u64) {
         for _ in 0..3 {
-            self.propose(id.into(), "one more");
+            self.propose(id, "one more");
             outcome(self.at(id).take_snapshot()).expect("it is taken");
         }
-        self.propose(id.into(), "after the snapshots");
+        self.propose(id, "after the snapshots");
     }
 
     fn commands(&self, id: u64) -> Vec<String> {

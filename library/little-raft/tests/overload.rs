@@ -215,7 +215,7 @@ fn stop_cancels_sending_a_snapshot() {
         let machine = machine.clone();
         builder(&hub, id, 3)
             .options(|it| (it.snapshot_entries, it.retained_entries) = (1, Some(0)))
-            .start_durable(move |_| Ok(Streaming(machine.clone(), Default::default())))
+            .start_any(move || Streaming(machine.clone(), Default::default()))
             .expect("it starts")
     });
     let propose = || {

@@ -57,7 +57,7 @@ impl Group {
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing())
-            .options(|it| it.snapshot_entries = 20)
+            .options(|it| (it.snapshot_entries, it.retained_entries) = (20, Some(20)))
             // A new leader first assumes that the slow replica is reachable, and would keep the log for it.
             .held_log_max(0)
             .options(|it| it.snapshot_rate = Some(2 * STATE_BYTES))

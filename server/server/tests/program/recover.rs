@@ -226,7 +226,7 @@ fn a_directory_that_cant_be_recovered_is_named() {
             "raft/identity",
             &[8],
             1,
-            "identity has format version 99, and this program reads version 3",
+            "identity has format version 99, and this program reads version 4",
         ),
         ("raft/identity", &[20], 3, "identity is damaged at byte 0"),
         // Either of the manifest's two slots is enough.
