@@ -26,7 +26,7 @@ pub(super) enum Restored {
 
 impl Store {
     /// Replaces everything: by these records, oldest first, and by `point` with all that belongs to them. It takes effect
-    /// with the next commit, like [`restore`](little_raft::raw::{DurableStateMachine, RawStateMachine}::restore).
+    /// with the next commit, like [`restore`](little_raft::raw::RawStateMachine::restore).
     ///
     /// # Errors
     /// If a record can't be read, or the disk refuses.

@@ -1,0 +1,28 @@
+//! The encoding of a command before it is proposed.
+
+use std::io;
+
+use bytes::Bytes;
+use little_raft_core::codec_struct;
+use little_raft_engine::raw::RawStateMachine;
+
+/// A command as the binary that created it has encoded it.
+///
+/// It reaches the log unchanged. Another binary might drop fields that it does not know, and
+/// encoding a command again could change the checksum by which a session recognizes a retry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct EncodedCommand {
+    pub(crate) bytes: Bytes,
+    pub(crate) min_version: u32,
+}
+
+codec_struct! { EncodedCommand { bytes, min_version } }
+
+/// Encodes a command and checks that it decodes, because a committed command that no replica can
+/// decode would block the whole cluster.
+pub(crate) fn encode<M: RawStateMachine>(command: &M::Command) -> io::Result<EncodedCommand> {
+    let bytes = (M::COMMAND_ENCODING.encode)(command)?;
+    (M::COMMAND_ENCODING.decode)(&bytes)?;
+    let min_version = M::min_version(command);
+    Ok(EncodedCommand { bytes, min_version })
+}
