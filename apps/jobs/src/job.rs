@@ -22,11 +22,13 @@ pub struct Client {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     /// Jobs with smaller numbers come first.
+    #[serde(rename = "p")]
     pub priority: u32,
     /// Seconds before the job is ready.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(rename = "d", default, skip_serializing_if = "is_default")]
     pub delay: u32,
     /// Seconds that a worker has for the job.
+    #[serde(rename = "t")]
     pub time_to_run: u32,
 }
 
@@ -68,21 +70,26 @@ pub struct History {
     pub kicks: u32,
 }
 
-/// A job.
+/// A job. Its fields have short serialized names, because a snapshot repeats them for every job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     /// The name of its tube.
+    #[serde(rename = "t")]
     pub tube: String,
     /// The priority and the times.
+    #[serde(rename = "o")]
     pub order: Order,
     /// The client's own data: the work to do.
+    #[serde(rename = "b")]
     pub body: Bytes,
     /// When it was put in.
+    #[serde(rename = "c")]
     pub created: Time,
     /// Where it is.
+    #[serde(rename = "p")]
     pub place: Place,
     /// The counts of its reservations, timeouts and so on.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(rename = "h", default, skip_serializing_if = "is_default")]
     pub history: History,
 }
 

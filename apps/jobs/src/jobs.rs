@@ -14,7 +14,7 @@ use crate::tube::Tube;
 const FORGET_EVERY: u64 = 10_000;
 
 /// The bytes of a job in a snapshot, without its tube and its body.
-const JOB_BYTES: usize = 85;
+const JOB_BYTES: usize = 50;
 
 /// All jobs. To clone them costs the same, however many there are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -80,6 +80,7 @@ pub enum Stage {
 
 /// One repair of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Repair {
     /// The damage or the loss.
     pub cause: String,
@@ -89,6 +90,19 @@ pub struct Repair {
     pub ended: Option<SystemTime>,
     /// The folder to which the old data was moved. It is removed at the end, unless the state had differed.
     pub old_data: Option<PathBuf>,
+}
+
+impl Repair {
+    /// Describes a repair that has not ended.
+    #[doc(hidden)]
+    pub fn new(cause: String, began: SystemTime) -> Self {
+        Self {
+            cause,
+            began,
+            ended: None,
+            old_data: None,
+        }
+    }
 }
 
 /// The function that a user gave to hear the events.

@@ -66,6 +66,7 @@ impl ProposeOptions {
 
 /// The result of an applied command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Committed<R> {
     /// The response of the state machine.
     pub response: R,

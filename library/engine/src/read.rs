@@ -1,23 +1,10 @@
-//! Reads on their way to the state machine, and their results.
+//! Reads on their way to the state machine.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
 
 use crate::ReadTask;
 use crate::error::ReadError;
 use crate::pending::{Answer, Wait};
-
-/// The result of a stale read, and its age.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stale<T> {
-    /// The result.
-    pub value: T,
-    /// The state machine had applied all up to this index.
-    pub applied: u64,
-    /// When the read began, this replica had heard nothing of its group for so long: what others were told since may be
-    /// missing. [`Duration::MAX`] if it has heard nothing since it started.
-    pub out_of_contact: Duration,
-}
 
 /// A read on its way to the state machine.
 pub struct Look<F, T> {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Codec, EntryKind, Membership, ReplicaId, Timing};
@@ -16,7 +17,7 @@ use little_raft_engine::error::{MembersError, ProposeError, ReadError, StopReaso
 use little_raft_engine::pending::{Answer, Pending};
 use little_raft_engine::proposal::{Committed, ProposeOptions};
 use little_raft_engine::raw::{InMemory, RawStateMachine};
-use little_raft_engine::read::{Look, Stale};
+use little_raft_engine::read::Look;
 use little_raft_engine::session::Session;
 use little_raft_engine::stopwatch::Stopwatch;
 use little_raft_engine::{
@@ -42,6 +43,19 @@ impl<M: RawStateMachine> WeakReplica<M> {
     pub(crate) fn upgrade(&self) -> Option<Replica<M>> {
         self.0.upgrade().map(|handle| Replica { handle })
     }
+}
+
+/// The result of a stale read, and its age.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stale<T> {
+    /// The result.
+    pub value: T,
+    /// The state machine had applied all up to this index.
+    pub applied: u64,
+    /// When the read began, this replica had heard nothing of its group for so long: what others were told since may be
+    /// missing. [`Duration::MAX`] if it has heard nothing since it started.
+    pub out_of_contact: Duration,
 }
 
 struct Handle<M: RawStateMachine> {

@@ -1,8 +1,8 @@
 //! The options and results of requests to a [`Replica`](crate::Replica).
 
 pub use little_raft_engine::proposal::{Committed, ProposeOptions};
-pub use little_raft_engine::read::Stale;
 pub use little_raft_engine::session::{Once, Session};
 
 pub use crate::leadership::Leadership;
+pub use crate::replica::Stale;
 pub use crate::subscription::{LogItem, Subscription};

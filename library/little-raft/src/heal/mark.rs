@@ -142,12 +142,10 @@ impl Healing {
 
     /// Returns a noted repair as users see it.
     pub(super) fn shown(&self, noted: &NotedRepair) -> Repair {
-        Repair {
-            cause: noted.cause.clone(),
-            began: UNIX_EPOCH + noted.began,
-            ended: noted.ended.map(|ended| UNIX_EPOCH + ended),
-            old_data: noted.old_data.as_ref().map(|it| self.log_dir.join(it)),
-        }
+        let mut repair = Repair::new(noted.cause.clone(), UNIX_EPOCH + noted.began);
+        repair.ended = noted.ended.map(|ended| UNIX_EPOCH + ended);
+        repair.old_data = noted.old_data.as_ref().map(|it| self.log_dir.join(it));
+        repair
     }
 
     pub(super) fn is_mounted(&self) -> bool {

@@ -17,12 +17,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// Returns the repair that follows if the runtime ends for this reason.
     pub(super) fn repair_for(&self, reason: &StopReason) -> Option<Repair> {
         let damage = Damage::of(reason).filter(|_| self.is_repairable)?;
-        Some(Repair {
-            cause: damage.to_string(),
-            began: SystemTime::now(),
-            ended: None,
-            old_data: None,
-        })
+        Some(Repair::new(damage.to_string(), SystemTime::now()))
     }
 
     /// Stops the replica for good, because its repair has failed or was interrupted.
