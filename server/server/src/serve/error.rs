@@ -55,7 +55,7 @@ pub enum ServeError {
         is_witness: bool,
     },
     /// The replica couldn't start.
-    #[error("the replica can't start: {0}")]
+    #[error("the replica can't start: {0}{hint}", hint = start_hint(.0))]
     Start(StartError),
     /// The replica could not start again after a repair.
     #[error("the replica can't start: {error}")]
@@ -79,7 +79,7 @@ pub enum ServeError {
         skip: String,
     },
     /// The operating system refused.
-    #[error("can't {action}: {source}")]
+    #[error("can't {action}: {source}{}", open_files_hint(source))]
     System {
         /// The action that failed.
         action: &'static str,
@@ -131,6 +131,21 @@ impl ServeError {
             } => ExitCode::from(3),
             _ => ExitCode::from(1),
         }
+    }
+}
+
+/// Returns a suffix with advice if the process has too many open files, and otherwise nothing.
+fn open_files_hint(error: &io::Error) -> String {
+    match data_dir::is_out_of_files(error) {
+        true => format!("; {}", data_dir::remedy(error)),
+        false => String::new(),
+    }
+}
+
+fn start_hint(error: &StartError) -> String {
+    match error {
+        StartError::UnreadableMemberFile { source, .. } => open_files_hint(source),
+        _ => String::new(),
     }
 }
 
