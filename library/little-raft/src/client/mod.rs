@@ -30,8 +30,8 @@ use self::pool::Pool;
 #[cfg(feature = "wal")]
 pub(crate) use self::request::About;
 use self::request::Request;
-use crate::builtin::Dialer;
 #[cfg(feature = "net")]
+use crate::builtin::Dialer;
 use crate::command::encode;
 use crate::members::MemberChange;
 use crate::transport::Cluster;
