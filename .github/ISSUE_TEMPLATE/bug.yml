@@ -5,7 +5,7 @@ body:
   - type: markdown
     attributes:
       value: |
-        **Do you have to rescue data?** First read [When something is wrong](../blob/HEAD/docs/operations.md). Change nothing, and delete nothing.
+        **Do you have to rescue data?** First read [When something is wrong](../blob/HEAD/docs/reference/errors.md). Change nothing, and delete nothing.
         **Can somebody misuse it?** Then please report it [privately](../security/policy).
   - type: textarea
     id: happened

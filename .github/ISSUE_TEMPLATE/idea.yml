@@ -18,4 +18,4 @@ body:
     attributes:
       label: Do you want to build it?
       options:
-        - label: Yes, and I have read docs/first-change.md.
+        - label: Yes, and I have read docs/how-to/first-change.md.

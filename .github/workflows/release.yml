@@ -1,4 +1,4 @@
-# Makes a release from a tag like v0.3.0. docs/releasing.md says what of this is tested before.
+# Makes a release from a tag like v0.3.0. docs/how-to/release.md says what of this is tested before.
 name: release
 on:
   push:

@@ -1,4 +1,4 @@
-# Three members of Little Raft, each with a volume of its own. docs/install.md says how to use this.
+# Three members of Little Raft, each with a volume of its own. docs/how-to/install.md says how to use this.
 apiVersion: v1
 kind: Service
 metadata:

@@ -8,7 +8,7 @@
 //! of the algorithm. `election.rs` elects a leader. `leader.rs`, `replication.rs`, `progress.rs` and `follower.rs`
 //! replicate the log. `log.rs` and `disk.rs` keep it, and `proposals.rs` brings commands into it.
 //! Then, in any order: `membership.rs`, `standing/` (who takes part, and who doesn't),
-//! `snapshot.rs`, `reads.rs`, `transfer.rs`. `docs/paper.md` names the function for each line of the paper's figure 2.
+//! `snapshot.rs`, `reads.rs`, `transfer.rs`. `docs/tutorials/tour/index.md` names the function for each line of the paper's figure 2.
 //! `ARCHITECTURE.md` lists the safety rules that comments cite by their numbers.
 
 #![no_std]

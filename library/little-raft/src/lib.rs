@@ -57,7 +57,7 @@
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
 //! | Replace TCP or the write-ahead log | [`Cluster`], [`storage::Storage`] |
 //!
-//! The tutorial in the repository, `docs/guide/service.md`, builds an HTTP service that uses the
+//! The tutorial in the repository, `docs/tutorials/service.md`, builds an HTTP service that uses the
 //! first four.
 //!
 //! # Cargo features

@@ -133,7 +133,7 @@ class Store:
 
 
 class Database:
-    """PostgreSQL under Patroni, set up as docs/patroni.md says."""
+    """PostgreSQL under Patroni, set up as docs/how-to/patroni.md says."""
 
     def __init__(self, host, directory):
         self.host = host
@@ -149,7 +149,7 @@ class Database:
 
     def settings(self):
         """Those of the page, with folders of our own and without passwords on this machine."""
-        page = pathlib.Path("docs/patroni.md").read_text()
+        page = pathlib.Path("docs/how-to/patroni.md").read_text()
         settings = yaml.safe_load(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])
         settings["name"] = self.host.name
         for part, key in itertools.product(("restapi", "postgresql"), ("listen", "connect_address")):

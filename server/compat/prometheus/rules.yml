@@ -1,4 +1,4 @@
-# Rules for Prometheus: what to watch of a cluster, and when to wake somebody. docs/metrics.md explains them.
+# Rules for Prometheus: what to watch of a cluster, and when to wake somebody. docs/reference/metrics.md explains them.
 #
 # They expect the members under the job name `little-raft`, and `serve --metrics extensive` for the times of calls.
 groups:

@@ -1,4 +1,4 @@
-// What people build on the server, with etcd's own Go client. The code in docs/uses.md is from here.
+// What people build on the server, with etcd's own Go client. The code in docs/how-to/recipes.md is from here.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""What people build on the server, with the Python package etcd3gw. The code in docs/uses.md is from here."""
+"""What people build on the server, with the Python package etcd3gw. The code in docs/how-to/recipes.md is from here."""
 
 import sys
 import time

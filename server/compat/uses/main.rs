@@ -1,4 +1,4 @@
-//! What people build on the server, with the crate `etcd-client`. The code in docs/uses.md is from here.
+//! What people build on the server, with the crate `etcd-client`. The code in docs/how-to/recipes.md is from here.
 
 use etcd_client::{
     Client, Error, GetOptions, LockOptions, PutOptions, ResignOptions, WatchOptions,

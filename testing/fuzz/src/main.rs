@@ -3,7 +3,7 @@
 //!
 //! Input: a target's name and a time, or the seed of a failure. Output: the number of tried inputs, or a panic with the
 //! seed that repeats it. The tried inputs are valid encodings with damage in them. Some of them get correct checksums
-//! again. `docs/testing.md` says more.
+//! again. `testing/README.md` says more.
 //!
 //! Reading order: `targets/mod.rs` lists the targets. `values.rs` and `requests.rs` make valid values, `mutate.rs`
 //! damages their bytes, `memory.rs` limits allocations.

@@ -11,7 +11,7 @@ use crate::api::Api;
 use crate::config::Config;
 use crate::store::Store;
 
-/// The log that each member keeps, so that the archive can catch up after a new election or a failure of its store. `docs/archive.md` states it.
+/// The log that each member keeps, so that the archive can catch up after a new election or a failure of its store. `docs/how-to/archive.md` states it.
 const LOG_BYTES: u64 = 128 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);

@@ -8,7 +8,7 @@ use super::index::{Index, KeyRange, Version};
 use crate::command::Limits;
 use crate::command::command::Kind;
 
-/// The limits of a transaction, and of a deletion that returns what it deletes. `docs/etcd.md` states them.
+/// The limits of a transaction, and of a deletion that returns what it deletes. `docs/reference/etcd-compatibility.md` states them.
 pub const LIMITS: Limits = Limits {
     keys: 10_000_000,
     bytes: 64 << 20,

@@ -17,7 +17,7 @@ use rustix::fs::statvfs;
 pub const SPACE_BYTES_MIN: u64 = 1 << 20;
 /// The least time between two checks for free space that requests cause.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// The size of the reserve. `docs/server.md` states it.
+/// The size of the reserve. `docs/how-to/run-server.md` states it.
 const RESERVE_BYTES: u64 = 64 << 20;
 /// The reserve takes at most this part of a small disk: an eighth.
 const RESERVE_PART: u64 = 8;

@@ -1,5 +1,5 @@
 //! Five real servers under faults and load. The answers to their clients must be linearizable, and no acknowledged
-//! write may be lost. Watches, locks and leases keep their promises. See `docs/testing.md`.
+//! write may be lost. Watches, locks and leases keep their promises. See `testing/README.md`.
 
 mod clients;
 mod cluster;

@@ -1,4 +1,4 @@
-//! `docs/etcd.md` says of each method and flag whether it is as in etcd. This holds the page against the program.
+//! `docs/reference/etcd-compatibility.md` says of each method and flag whether it is as in etcd. This holds the page against the program.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +14,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 
 /// Returns the rows below a title: a name, and what the page says of it.
 fn rows(title: &str) -> BTreeMap<String, String> {
-    let page = fs::read_to_string("../../docs/etcd.md").expect("it is there");
+    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md").expect("it is there");
     let section = page.split("\n## ").find(|it| it.starts_with(title));
     let lines = section.expect("it has this title").lines();
     let rows = lines.filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));

@@ -87,7 +87,7 @@ fn call(service: &'static str, method: &'static str, request: impl Message) -> C
 }
 
 impl Call {
-    /// Returns the name as in `docs/etcd.md`.
+    /// Returns the name as in `docs/reference/etcd-compatibility.md`.
     fn name(&self) -> String {
         let service = self.service.rsplit('.').next().unwrap_or_default();
         format!("{service}.{}", self.method)
@@ -461,7 +461,7 @@ fn the_same_calls_are_refused_as_by_etcd() {
 
 #[test]
 fn every_method_is_called() {
-    let page = fs::read_to_string("../../docs/etcd.md").expect("it is there");
+    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md").expect("it is there");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
     let rows = rows.filter_map(|row| row.split_once("` | "));
     let methods = rows.filter(|(name, says)| {

@@ -22,7 +22,7 @@ fn readme_program_has_at_most_25_lines() {
 
 #[test]
 fn tutorial_shows_the_complete_service() {
-    let page = read("docs/guide/service.md");
+    let page = read("docs/tutorials/service.md");
     let blocks: Vec<&str> = code_blocks(&page, "rust").collect();
     assert_eq!(blocks.join("\n"), read("library/examples/service.rs"));
 }

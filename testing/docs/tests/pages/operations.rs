@@ -1,4 +1,4 @@
-//! docs/operations.md explains every message with which the server ends or refuses to start, and no others. No message
+//! docs/reference/errors.md explains every message with which the server ends or refuses to start, and no others. No message
 //! advises to delete data: it could be the last complete copy.
 
 use std::path::Path;
@@ -90,7 +90,7 @@ fn with_placeholders(message: &str) -> String {
 
 #[test]
 fn every_message_that_ends_the_server_is_explained() {
-    let document = read("docs/operations.md");
+    let document = read("docs/reference/errors.md");
     let mut unexplained = Vec::new();
     for (file, names) in ENDINGS {
         let source = source(file);
@@ -126,7 +126,7 @@ fn sources() -> String {
 
 #[test]
 fn every_message_in_the_document_exists() {
-    let (document, sources) = (read("docs/operations.md"), sources());
+    let (document, sources) = (read("docs/reference/errors.md"), sources());
     let rows = document.lines().filter_map(|line| line.strip_prefix("| `"));
     let columns = rows.filter_map(|row| row.split(" | ").next());
     let quoted = columns.flat_map(|column| column.split('`').step_by(2));

@@ -1,4 +1,4 @@
-//! Checks that every place in the code that `docs/paper.md` names exists.
+//! Checks that every place in the code that `docs/tutorials/tour/index.md` names exists.
 
 use std::fs;
 use std::path::PathBuf;
@@ -52,7 +52,7 @@ fn has_field(code: &str, name: &str, field: &str) -> bool {
 
 #[test]
 fn every_place_on_the_page_exists() {
-    let page = read("docs/paper.md");
+    let page = read("docs/tutorials/tour/index.md");
     let places: Vec<&str> = rows(&page).flat_map(places).collect();
     assert!(places.len() > 100, "only {} places", places.len());
     let missing: Vec<&&str> = places.iter().filter(|place| !exists(place)).collect();

@@ -47,9 +47,9 @@ fn each_proof_is_a_test_or_an_invariant_of_the_simulator() {
     let mut unknown = Vec::new();
     for path in [
         "SECURITY.md",
-        "docs/guarantees.md",
-        "docs/pitfalls.md",
-        "docs/proof.md",
+        "docs/explanation/guarantees.md",
+        "testing/pitfalls.md",
+        "testing/evidence.md",
     ] {
         let page = read(path);
         let names = proofs(&page);
