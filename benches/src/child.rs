@@ -56,7 +56,7 @@ pub fn be_replica_if_asked() {
 fn serve_as_witness(id: u64, members: &str, dir: &Path) {
     let replica = Replica::builder(id)
         .members((1..).zip(members.split(',')))
-        .bootstrap(|it| it.witnesses = vec![id.into()])
+        .bootstrap(|bootstrap| bootstrap.witnesses = vec![id.into()])
         .data_dir(dir)
         .start_witness()
         .expect("the witness starts");
@@ -71,9 +71,9 @@ fn serve(id: u64, members: &str, dir: &Path, record_bytes: u64, witness: Option<
     let disk = Arc::new(CountingDisk(flushes.clone()));
     let replica = Replica::<Counter>::builder(id)
         .members((1..).zip(members.split(',')))
-        .bootstrap(|it| it.witnesses.extend(witness.map(ReplicaId)))
+        .bootstrap(|bootstrap| bootstrap.witnesses.extend(witness.map(ReplicaId)))
         .data_dir(dir)
-        .options(|it| it.recorder_bytes = record_bytes)
+        .options(|options| options.recorder_bytes = record_bytes)
         .storage(WalStorage::on(
             disk,
             dir,

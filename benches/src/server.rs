@@ -86,7 +86,7 @@ impl Server {
     pub fn start(product: &Product, own: Addresses, group: &[Addresses], parent: &Path) -> Self {
         let name = own.name();
         let dir = parent.join(format!("{}-{}-{name}", product.name, std::process::id()));
-        let member = |it: &Addresses| format!("{}=http://{}", it.name(), it.advertised);
+        let member = |addresses: &Addresses| format!("{}=http://{}", addresses.name(), addresses.advertised);
         let members: Vec<String> = group.iter().map(member).collect();
         let mut command = Command::new(&product.program);
         command

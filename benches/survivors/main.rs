@@ -34,7 +34,7 @@ async fn main() -> ExitCode {
     for fault in Fault::ALL {
         if let Some(ours) = &ours {
             let rounds = measure(ours, fault, &options).await;
-            missed += rounds.iter().filter(|it| !meets_bar(it)).count();
+            missed += rounds.iter().filter(|round| !meets_bar(round)).count();
         }
         if let Some(etcd) = &etcd {
             measure(etcd, fault, &options).await;
@@ -80,7 +80,7 @@ fn cells(rounds: &[Round]) -> String {
         let each = rounds.iter().map(|round| pick(round).as_secs_f64() * 1e3);
         Spread::of(&each.collect::<Vec<_>>())
     };
-    let versions = match (sum(|it| it.wrong_keys), sum(|it| it.failed_but_applied)) {
+    let versions = match (sum(|round| round.wrong_keys), sum(|round| round.failed_but_applied)) {
         (0, 0) => "exact".to_owned(),
         (0, puts) => format!("{puts} failed puts were applied"),
         (keys, _) => format!("**{keys} are wrong**"),
@@ -88,9 +88,9 @@ fn cells(rounds: &[Round]) -> String {
     format!(
         "{} | {} | {} | {} | {} | {versions}",
         rounds.len(),
-        sum(|it| it.calls),
-        sum(|it| it.failed),
-        millis(|it| it.election),
-        millis(|it| it.longest),
+        sum(|round| round.calls),
+        sum(|round| round.failed),
+        millis(|round| round.election),
+        millis(|round| round.longest),
     )
 }

@@ -91,7 +91,7 @@ impl Relay {
 
     /// Waits until neither the dialer nor the acceptor is cut off.
     async fn connected_to(&self, dialer: u32) -> io::Result<()> {
-        let is_open = |it: &Option<u32>| *it != Some(dialer) && *it != Some(self.acceptor);
+        let is_open = |process: &Option<u32>| *process != Some(dialer) && *process != Some(self.acceptor);
         let mut cut_off = self.cut_off.clone();
         let opened = cut_off.wait_for(is_open).await;
         opened.map(drop).map_err(io::Error::other)
@@ -110,6 +110,6 @@ fn owner((local, remote): (u16, u16), processes: [u32; 3]) -> Option<u32> {
     processes.into_iter().find(|process| {
         let files = fs::read_dir(format!("/proc/{process}/fd"));
         let mut files = files.into_iter().flatten().flatten();
-        files.any(|file| fs::read_link(file.path()).is_ok_and(|it| it == Path::new(&socket)))
+        files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target == Path::new(&socket)))
     })
 }

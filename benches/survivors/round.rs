@@ -81,8 +81,8 @@ pub async fn run(three: &mut Three, load: Load, prefix: &str) -> Round {
     let found = survivors[0].get_all(prefix, None).await;
     let (_, keys) = found.expect("the group is whole");
     for calls in clients {
-        let key = keys.iter().find(|it| it.key == calls.key);
-        round.add(&calls, key.map_or(0, |it| it.version.unsigned_abs()));
+        let key = keys.iter().find(|key| key.key == calls.key);
+        round.add(&calls, key.map_or(0, |key| key.version.unsigned_abs()));
     }
     round
 }

@@ -63,7 +63,7 @@ impl Three {
         Self {
             fault,
             servers,
-            clients: group.map(|it| Client::new(&it.client.to_string())),
+            clients: group.map(|addresses| Client::new(&addresses.client.to_string())),
             relays,
         }
     }
@@ -80,9 +80,9 @@ impl Three {
             for client in &self.clients {
                 all.push(client.status(STATUS_TIMEOUT).await.ok()?);
             }
-            let leader = all.iter().position(|it| id(it) == it.leader)?;
+            let leader = all.iter().position(|status| id(status) == status.leader)?;
             let goal = (all[leader].leader, all[leader].raft_index);
-            let follows = |it: &StatusResponse| (it.leader, it.raft_applied_index) == goal;
+            let follows = |status: &StatusResponse| (status.leader, status.raft_applied_index) == goal;
             all.iter().all(follows).then_some(leader)
         })
         .await

@@ -53,10 +53,10 @@ fn main() -> ExitCode {
         }
     }
     let of = |pick: fn(&Delays) -> f64| {
-        let picked = delays.each_ref().map(|it| it.iter().map(pick).collect());
+        let picked = delays.each_ref().map(|rounds| rounds.iter().map(pick).collect());
         picked as [Vec<f64>; 2]
     };
-    for (what, [ours, theirs]) in [("median", of(|it| it.median)), ("99th", of(|it| it.p99))] {
+    for (what, [ours, theirs]) in [("median", of(|round| round.median)), ("99th", of(|round| round.p99))] {
         for (side, delays) in sides.iter().zip([&ours, &theirs]) {
             report.figure(&format!("{}: {what}", side.name), "ms", Spread::of(delays));
         }

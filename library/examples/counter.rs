@@ -20,6 +20,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let start = |id| builder(id).start(Counter::default);
     let replicas = [start(1)?, start(2)?, start(3)?];
     replicas[0].propose(1).wait()?; // or `.await`
-    println!("total: {}", replicas[1].read(|it| it.0).wait()?);
+    println!("total: {}", replicas[1].read(|counter| counter.0).wait()?);
     Ok(())
 }

@@ -103,7 +103,7 @@ impl Storage for RedbStorage {
                 if let Some(base) = &write.base {
                     let at = base.position;
                     let known = log.get(at.index).map_err(failed)?;
-                    let known = known.and_then(|it| Entry::from_bytes(it.value().into()).ok());
+                    let known = known.and_then(|stored| Entry::from_bytes(stored.value().into()).ok());
                     let stays = known.is_some_and(|entry| entry.position == at);
                     let kept = |index: u64| stays && index > at.index;
                     log.retain(|index, _| kept(index)).map_err(failed)?;
@@ -227,7 +227,7 @@ impl SnapshotSink for Sink {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
-    let open = |name| Database::create(dir.path().join(name)).map(|it| RedbStorage(Arc::new(it)));
+    let open = |name| Database::create(dir.path().join(name)).map(|db| RedbStorage(Arc::new(db)));
     // The conformance suite checks the contract of the trait.
     let checked = open("checked")?;
     testing::storage(|| checked.clone())?;

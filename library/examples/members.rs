@@ -15,14 +15,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     let start = |id| {
         Replica::builder(id)
             .members(members.clone())
-            .bootstrap(|it| it.witnesses = vec![ReplicaId(3)])
+            .bootstrap(|options| options.witnesses = vec![ReplicaId(3)])
             .data_dir(data_dir(id))
             .start(Counter::default)
     };
     let (first, second) = (start(1)?, start(2)?);
     let _witness = Replica::builder(3)
         .members(members.clone())
-        .bootstrap(|it| it.witnesses = vec![ReplicaId(3)])
+        .bootstrap(|options| options.witnesses = vec![ReplicaId(3)])
         .data_dir(data_dir(3))
         .start_witness()?;
     first.propose(1).wait()?;
@@ -37,7 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .start(Counter::default)?;
 
     // Replica 1 is removed, and stops, once replica 4 has caught up.
-    first.status_when(|it| it.stopped.is_some()).wait()?;
+    first.status_when(|status| status.stopped.is_some()).wait()?;
     println!("total on replica 4: {}", fourth.propose(1).wait()?);
     Ok(())
 }

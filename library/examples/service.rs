@@ -73,7 +73,7 @@ impl StateMachine for Registry {
     }
 
     fn wake(&mut self, context: &Context) {
-        self.services.retain(|_, it| it.expires > context.time);
+        self.services.retain(|_, service| service.expires > context.time);
     }
 }
 
@@ -126,7 +126,7 @@ async fn check_health(
     replica: &Replica<Registry>,
     leadership: &Leadership<Registry>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    for (name, service) in replica.read(|it| it.services.clone()).await? {
+    for (name, service) in replica.read(|registry| registry.services.clone()).await? {
         let connect = timeout(Duration::from_secs(1), TcpStream::connect(service.address));
         let healthy = matches!(connect.await, Ok(Ok(_)));
         if healthy != service.healthy {
@@ -140,7 +140,7 @@ async fn check_health(
 /// Prints the size of the registry, and then every command that is committed after that.
 async fn audit(replica: &Replica<Registry>) -> Result<(), ReadError> {
     loop {
-        let size = replica.read_stale(|it| it.services.len()).await?;
+        let size = replica.read_stale(|registry| registry.services.len()).await?;
         println!("audit: {} services at index {}", size.value, size.applied);
         let mut subscription = replica.subscribe(size.applied + 1);
         loop {

@@ -74,7 +74,7 @@ impl<M: RawStateMachine> Clone for Archiving<M> {
 
 /// Lets the replica of a durable machine keep a longer log.
 pub(crate) fn keep_log<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
-    replica.options(|it| it.retained_bytes = Some(LOG_BYTES))
+    replica.options(|options| options.retained_bytes = Some(LOG_BYTES))
 }
 
 /// Logs the archiver's messages and the library's errors, such as a failed repair, to standard error.
@@ -93,7 +93,7 @@ pub fn show_warnings() {
 
 fn numbers(status: &Status) -> [Number; 4] {
     let seconds = |time: Option<SystemTime>| {
-        let since = time.and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok());
+        let since = time.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
         since.unwrap_or_default().as_secs()
     };
     [

@@ -87,9 +87,9 @@ impl ReplicaOptions {
         let builder = Replica::builder(self.id)
             .members(self.members.clone())
             .data_dir(&self.data_dir)
-            .bootstrap(|it| it.token = name.to_owned())
-            .bootstrap(|it| it.wait_to_be_added = self.join)
-            .healing(|it| it.enabled = !self.no_heal)
+            .bootstrap(|bootstrap| bootstrap.token = name.to_owned())
+            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = self.join)
+            .healing(|healing| healing.enabled = !self.no_heal)
             .release(env!("CARGO_PKG_VERSION"));
         let replica = start(builder)?;
         let archiving = Archiving::start(archive, &replica)?;

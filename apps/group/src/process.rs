@@ -62,7 +62,7 @@ async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
         if status.leader != leader && status.leader == Some(id) {
             crate::log!("replica {id} leads");
         }
-        let repair = status.repair.filter(|it| it.ended.is_none());
+        let repair = status.repair.filter(|repair| repair.ended.is_none());
         match &repair {
             Some(it) if !was_repairing => crate::log!("replica {id} is repairing: {}", it.cause),
             None if was_repairing => crate::log!("replica {id} is repaired"),

@@ -61,7 +61,7 @@ impl ThreeOptions {
 
 /// Returns the flags that give a replica this archive.
 fn flags(archive: &WriteArgs) -> Vec<OsString> {
-    let time = |it: Duration| Some(format!("{}ms", it.as_millis()).into());
+    let time = |duration: Duration| Some(format!("{}ms", duration.as_millis()).into());
     let values = [
         ("url", archive.archive_url.clone().map(Into::into)),
         ("key-file", archive.archive_key_file.clone().map(Into::into)),

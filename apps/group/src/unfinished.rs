@@ -113,7 +113,7 @@ fn private() -> DirBuilder {
 /// A new volume has `lost+found`.
 fn is_empty(dir: &Path) -> io::Result<bool> {
     let mut files = fs::read_dir(dir)?;
-    Ok(files.all(|file| file.is_ok_and(|it| it.file_name() == "lost+found")))
+    Ok(files.all(|file| file.is_ok_and(|file| file.file_name() == "lost+found")))
 }
 
 fn flush_names(dir: &Path) -> io::Result<()> {

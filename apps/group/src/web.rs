@@ -51,7 +51,7 @@ impl WebOptions {
         let name = authority.as_ref().map_or(&*host, Authority::host);
         let wildcard = name.split_once('.').map(|(_, rest)| format!("*.{rest}"));
         let is_allowed = |name: &str| contains(&self.allow_host, name);
-        if !is_fixed(name) && !is_allowed(name) && !wildcard.is_some_and(|it| is_allowed(&it)) {
+        if !is_fixed(name) && !is_allowed(name) && !wildcard.is_some_and(|wildcard| is_allowed(&wildcard)) {
             return Err(format!(
                 "requests for the host {name:?} are refused: allow them with --allow-host"
             ));
@@ -88,6 +88,6 @@ fn is_fixed(host: &str) -> bool {
 }
 
 fn contains(allowed: &[String], given: &str) -> bool {
-    let matches = |it: &String| it == "*" || it.trim_end_matches('/').eq_ignore_ascii_case(given);
+    let matches = |pattern: &String| pattern == "*" || pattern.trim_end_matches('/').eq_ignore_ascii_case(given);
     allowed.iter().any(matches)
 }

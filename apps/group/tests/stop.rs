@@ -34,7 +34,7 @@ impl StateMachine for Nothing {
 fn stop_a_replica_and_fail(directory: &str) {
     let members = format!("--members=1={}", address::free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
-    let started = options.replica.start("test", |it| it.start(|| Nothing));
+    let started = options.replica.start("test", |builder| builder.start(|| Nothing));
     let (replica, _) = started.expect("it starts");
     let _ = replica.stop().wait();
     // A thread that ends the process would do it now.

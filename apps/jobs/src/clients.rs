@@ -74,7 +74,7 @@ impl Clients {
         let connected = self.all();
         let names = connected
             .values()
-            .flat_map(|it| it.watched.iter().chain([&it.used]));
+            .flat_map(|tubes| tubes.watched.iter().chain([&tubes.used]));
         names.cloned().chain([DEFAULT.to_owned()]).collect()
     }
 }

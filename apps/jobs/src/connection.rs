@@ -254,7 +254,7 @@ impl Connection {
             let job = self
                 .service
                 .replica
-                .read_stale(move |it| show(&it.jobs, "RESERVED", id));
+                .read_stale(move |machine| show(&machine.jobs, "RESERVED", id));
             // If its time is over already, it may be gone.
             if let Some(answer) = job.await?.value {
                 return Ok(answer);

@@ -36,14 +36,14 @@ pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machi
     let storage = WalStorage::on(Arc::new(RealDisk), &options.data_dir, sizes);
     replica
         .storage(storage)
-        .options(|it| it.snapshot_bytes = GROWTH_BYTES)
+        .options(|options| options.snapshot_bytes = GROWTH_BYTES)
 }
 
 /// Replaces the snapshots of each backlog that is gone, as long as the replica runs.
 pub async fn give_back(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) {
     while service.replica.status().stopped.is_none() {
         sleep(PAUSE).await;
-        let Ok(found) = service.replica.read_stale(|it| it.jobs.bytes()).await else {
+        let Ok(found) = service.replica.read_stale(|machine| machine.jobs.bytes()).await else {
             continue;
         };
         let (peak, bytes) = (peak_bytes.load(Relaxed), found.value);

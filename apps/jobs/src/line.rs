@@ -63,7 +63,7 @@ impl Line {
 
     /// Returns how many wait for a job of this tube, or for any.
     pub fn count(&self, tube: Option<&str>) -> usize {
-        let waits = |it: &&Waiter| tube.is_none_or(|tube| it.tubes.iter().any(|name| name == tube));
+        let waits = |waiter: &&Waiter| tube.is_none_or(|tube| waiter.tubes.iter().any(|name| name == tube));
         self.waiters().values().filter(waits).count()
     }
 
@@ -94,7 +94,7 @@ impl Line {
             let waiters = self.waiters();
             let waiting = waiters.iter().filter(|(_, waiter)| !waiter.is_served);
             waiting
-                .map(|(number, it)| (*number, it.client, Arc::clone(&it.tubes)))
+                .map(|(number, waiter)| (*number, waiter.client, Arc::clone(&waiter.tubes)))
                 .collect()
         };
         if waiting.is_empty() {

@@ -163,7 +163,7 @@ fn parse(words: &[&str]) -> Result<Request, Malformed> {
     let request = match (*command, arguments) {
         ("use", [name]) => tube(name).map(Request::Use),
         ("reserve", []) => Some(Request::Reserve(None)),
-        ("reserve-with-timeout", [seconds]) => number(seconds).map(|it| Request::Reserve(Some(it))),
+        ("reserve-with-timeout", [seconds]) => number(seconds).map(|seconds| Request::Reserve(Some(seconds))),
         ("reserve-job", [id]) => number(id).map(Request::ReserveJob),
         ("delete", [id]) => number(id).map(Request::Delete),
         ("release", [id, priority, delay]) => release(id, priority, delay),

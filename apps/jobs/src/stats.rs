@@ -183,12 +183,12 @@ pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Fai
         .unwrap_or_default();
     let (using, watching) = {
         let clients = service.clients.all();
-        let using = clients.values().filter(|it| it.used == name).count();
+        let using = clients.values().filter(|tubes| tubes.used == name).count();
         (
             using,
             clients
                 .values()
-                .filter(|it| it.watched.contains(&name))
+                .filter(|tubes| tubes.watched.contains(&name))
                 .count(),
         )
     };
@@ -246,11 +246,11 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
     page.add("current-tubes", tubes);
     let (connections, producers, workers) = {
         let clients = service.clients.all();
-        let producers = clients.values().filter(|it| it.is_producer).count();
+        let producers = clients.values().filter(|tubes| tubes.is_producer).count();
         (
             clients.len(),
             producers,
-            clients.values().filter(|it| it.is_worker).count(),
+            clients.values().filter(|tubes| tubes.is_worker).count(),
         )
     };
     page.add("current-connections", connections);

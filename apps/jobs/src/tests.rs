@@ -59,7 +59,7 @@ fn the_jobs_of_a_client_that_has_gone_are_for_others() {
     let mut jobs = Jobs::default();
     let ids = [put(&mut jobs, 0, 0), put(&mut jobs, 0, 0)];
     assert_eq!(
-        [ANN, BOB].map(|it| reserve(&mut jobs, 0, it)),
+        [ANN, BOB].map(|client| reserve(&mut jobs, 0, client)),
         ids.map(Some)
     );
     jobs.leave((ANN, 0)..=(ANN, u64::MAX));
@@ -86,7 +86,7 @@ fn nobody_waits_for_a_job_that_another_gets() {
     let mut jobs = Jobs::default();
     put(&mut jobs, 0, 0);
     let tubes = |names: &[&str]| -> std::sync::Arc<[String]> {
-        names.iter().map(|it| it.to_string()).collect()
+        names.iter().map(|name| name.to_string()).collect()
     };
     let waiting = [
         tubes(&["other"]),

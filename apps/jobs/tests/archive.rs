@@ -126,5 +126,5 @@ fn a_restore_that_fails_leaves_nothing_that_starts() {
     fs::create_dir_all(group.path("1/restoring")).expect("it is made");
     assert!(complaint(&[]).contains("has not ended"));
     let served = group.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
-    assert!(served.is_err_and(|it| it.contains("has not ended")));
+    assert!(served.is_err_and(|error| error.contains("has not ended")));
 }

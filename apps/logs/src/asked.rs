@@ -33,7 +33,7 @@ impl FromRequest<Arc<Service>> for Asked {
 
     async fn from_request(request: Request, service: &Arc<Service>) -> Result<Self, Refused> {
         let content_type = request.headers().get(header::CONTENT_TYPE);
-        let is_form = content_type.is_some_and(|it| it.as_bytes().starts_with(FORM.as_bytes()));
+        let is_form = content_type.is_some_and(|value| value.as_bytes().starts_with(FORM.as_bytes()));
         let address = Self::parse(request.uri().query().unwrap_or_default().as_bytes());
         let mut permit = service.memory.permit();
         let (mut head, body) = request.into_parts();
@@ -60,14 +60,14 @@ impl Asked {
 
     /// Counts the operators of regular expressions in all queries. Those between quotes count, too.
     fn regexes(&self) -> usize {
-        let count = |text: &str| ["=~", "!~", "|~"].map(|it| text.matches(it).count());
+        let count = |text: &str| ["=~", "!~", "|~"].map(|operator| text.matches(operator).count());
         self.0.iter().flat_map(|(_, value)| count(value)).sum()
     }
 
     /// Returns a parameter that is not empty.
     fn get(&self, name: &str) -> Option<&str> {
         let mut all = self.0.iter();
-        let found = all.find(|(it, value)| it == name && !value.is_empty());
+        let found = all.find(|(key, value)| key == name && !value.is_empty());
         found.map(|(_, value)| value.as_str())
     }
 

@@ -86,7 +86,7 @@ impl Chunk {
                         ..line.clone()
                     })
                 });
-                Ok(lines.filter(|it| times.contains(&it.record.time)).collect())
+                Ok(lines.filter(|line| times.contains(&line.record.time)).collect())
             }
             Content::File(file) => {
                 parquet::read(file.open()?, times, &places).map_err(io::Error::other)

@@ -296,12 +296,12 @@ mod tests {
         let seconds = |series: Series| {
             let series = series.into_iter();
             series
-                .map(|(time, it)| (time / 1_000_000_000, it))
+                .map(|(time, value)| (time / 1_000_000_000, value))
                 .collect()
         };
         let series = series.into_iter();
         Ok(series
-            .map(|(labels, it)| (labels.to_string(), seconds(it)))
+            .map(|(labels, points)| (labels.to_string(), seconds(points)))
             .collect())
     }
 
@@ -347,7 +347,7 @@ mod tests {
         ] {
             let series = series(query, moments).expect(query);
             let expected = expected.iter();
-            let expected = expected.map(|(labels, it)| (labels.to_string(), it.to_vec()));
+            let expected = expected.map(|(labels, points)| (labels.to_string(), points.to_vec()));
             assert_eq!(series, expected.collect::<Vec<_>>(), "{query}");
         }
     }
@@ -361,7 +361,7 @@ mod tests {
         let times: Vec<_> = (0..100).map(|number| number * 3 * second).collect();
         let count = |parts: &[&[Time]]| {
             let mut counts = Counts::new(&metric, moments);
-            let counted = parts.iter().try_for_each(|it| counts.add_all(&line, it));
+            let counted = parts.iter().try_for_each(|part| counts.add_all(&line, part));
             counted.expect("they are few");
             counts.finish()
         };
@@ -369,7 +369,7 @@ mod tests {
         assert_eq!(count(&[&times]), count(&alone));
         let counts = Counts::new(&metric, moments);
         let alike = times.chunk_by(|one, other| counts.are_alike(*one, *other));
-        let first: Vec<_> = alike.flat_map(|it| vec![it[0]; it.len()]).collect();
+        let first: Vec<_> = alike.flat_map(|run| vec![run[0]; run.len()]).collect();
         assert_ne!(first, times);
         assert_eq!(count(&[&times]), count(&[&first]));
     }

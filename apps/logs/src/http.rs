@@ -43,7 +43,7 @@ impl Client {
         let replica = Replica::builder(1)
             .members([(1, "in memory")])
             .data_dir(dir.path())
-            .options(|it| it.recorder_bytes = 0)
+            .options(|options| options.recorder_bytes = 0)
             .storage(MemoryStorage::new())
             .cluster(MemoryCluster::new().link(1))
             .start_durable(move |dir| Ok(open(dir)?.with_local(shared.clone())));
@@ -102,7 +102,7 @@ impl Client {
 
 fn texts(answer: &Value) -> Vec<String> {
     let streams = answer["data"]["result"].as_array().expect("a list");
-    let values = streams.iter().flat_map(|it| it["values"].as_array());
+    let values = streams.iter().flat_map(|stream| stream["values"].as_array());
     let texts = values.flatten().filter_map(|value| value[1].as_str());
     texts.map(str::to_owned).collect()
 }
@@ -316,7 +316,7 @@ async fn prometheus_gets_numbers() {
         "logs_lines 1",
         "logs_is_leader 1",
     ] {
-        assert!(text.lines().any(|it| it == line), "{text}");
+        assert!(text.lines().any(|actual| actual == line), "{text}");
     }
 }
 

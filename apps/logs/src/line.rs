@@ -59,7 +59,7 @@ impl fmt::Display for Labels {
 impl Labels {
     /// Returns the value of a name.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let at = self.0.binary_search_by(|(it, _)| it.as_str().cmp(name));
+        let at = self.0.binary_search_by(|(key, _)| key.as_str().cmp(name));
         at.ok().map(|at| self.0[at].1.as_str())
     }
 
@@ -107,7 +107,7 @@ impl Labels {
 
 /// Replaces the characters of a name that a query can't have.
 pub fn label_name(name: &str) -> String {
-    name.replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', "_")
+    name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "_")
 }
 
 /// A line as its source wrote it.

@@ -374,7 +374,7 @@ mod tests {
         for app in ["a", "b", "c"] {
             push(&mut logs, app.to_owned());
         }
-        let apps: BTreeSet<_> = logs.labels().filter_map(|it| it.get("app")).collect();
+        let apps: BTreeSet<_> = logs.labels().filter_map(|labels| labels.get("app")).collect();
         assert_eq!(apps, ["a", "b", "c", "first"].into());
     }
 

@@ -157,7 +157,7 @@ impl RawStateMachine for Machine {
         self.replaced.get_or_insert_default().extend(old);
         logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))
             // The files of a failed attempt would take the space that the next one needs.
-            .inspect_err(|_| self.files.begin_anew().iter().for_each(|it| it.remove()))?;
+            .inspect_err(|_| self.files.begin_anew().iter().for_each(|file| file.remove()))?;
         self.logs = logs;
         Ok(())
     }

@@ -56,7 +56,7 @@ pub async fn query_range(
     let look = move |logs: &Logs, has_left: HasLeft<'_>| match asked.question()? {
         Question::Lines(query) => {
             let (times, is_backward) = (asked.times(now)?, asked.is_backward()?);
-            let (selects, has) = (|it: &_| query.selects(it), |it: &_| query.has(it));
+            let (selects, has) = (|labels: &_| query.selects(labels), |line: &_| query.has(line));
             let lines = logs.select(times, is_backward, asked.limit()?, selects, has, has_left)?;
             Ok(success(Streams {
                 encoding_flags: encoding.flags(),
@@ -164,7 +164,7 @@ async fn from_labels(
 ) -> Answer {
     let look = move |logs: &Logs, has_left: HasLeft<'_>| {
         let is_asked = asked.streams()?;
-        let labels = logs.labels().filter(|it| !has_left() && is_asked(it));
+        let labels = logs.labels().filter(|labels| !has_left() && is_asked(labels));
         Ok(success(list(labels.collect())))
     };
     service.read(tenants, look).await

@@ -175,7 +175,7 @@ impl Service {
     /// # Errors
     /// If the replica has stopped.
     pub async fn own_logs(&self) -> Result<Logs, ReadError> {
-        let logs = self.replica.read_stale(|it| it.logs.clone());
+        let logs = self.replica.read_stale(|machine| machine.logs.clone());
         Ok(logs.await?.value)
     }
 
@@ -202,7 +202,7 @@ impl Service {
         // A reader that waits has no lines yet. They would keep old files and old memory.
         let logs = self.logs().await.map_err(Refused::unavailable)?;
         on_thread(turn, move |has_left| {
-            look(&logs.scoped(|it| tenants.visible_labels(it)), has_left)
+            look(&logs.scoped(|labels| tenants.visible_labels(labels)), has_left)
         })
         .await
     }

@@ -34,7 +34,7 @@ pub async fn tail(
     let mut news = service.news.subscribe();
     let select = move |logs: &Logs, has_left: HasLeft<'_>| {
         let query = asked.query()?;
-        let (selects, has) = (|it: &_| query.selects(it), |it: &_| query.has(it));
+        let (selects, has) = (|labels: &_| query.selects(labels), |line: &_| query.has(line));
         let lines = logs.select(times, true, limit, selects, has, has_left)?;
         Ok((query, lines, logs.last_line()))
     };

@@ -43,7 +43,7 @@ impl Client {
     async fn streams_as(&self, tenants: &str, path: &str) -> Value {
         let response = self.get_as(tenants, path).await;
         let streams = response["data"]["result"].as_array().unwrap();
-        streams.iter().map(|it| it["stream"].clone()).collect()
+        streams.iter().map(|stream| stream["stream"].clone()).collect()
     }
 }
 
@@ -187,7 +187,7 @@ async fn tail_follows_one_tenant() {
         let message = message.unwrap().unwrap().unwrap().into_data();
         let message: Value = serde_json::from_slice(&message).unwrap();
         let streams = message["streams"].as_array().unwrap();
-        let labels = Vec::from_iter(streams.iter().map(|it| &it["stream"]));
+        let labels = Vec::from_iter(streams.iter().map(|stream| &stream["stream"]));
         assert_eq!(labels, [&json!({ "app": app })]);
     }
     assert!(connect("a|b").await.is_err());

@@ -71,7 +71,7 @@ impl Users {
     }
 
     fn know(&self, login: &HeaderValue) -> bool {
-        let login = login.to_str().ok().and_then(|it| it.split_once(' '));
+        let login = login.to_str().ok().and_then(|value| value.split_once(' '));
         let Some((scheme, secret)) = login else {
             return false;
         };

@@ -22,7 +22,7 @@ fn lines(logs: &Program) -> Vec<Value> {
     let (_, text) = logs.call(query, "");
     let answer: Value = serde_json::from_str(&text).expect(&text);
     let values = answer["data"]["result"][0]["values"].as_array();
-    Vec::from_iter(values.expect(&text).iter().map(|it| it[1].clone()))
+    Vec::from_iter(values.expect(&text).iter().map(|value| value[1].clone()))
 }
 
 #[test]

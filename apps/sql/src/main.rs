@@ -107,7 +107,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let (has_login, domain) = (token.is_some(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host
-        .extend(domain.iter().flat_map(|it| [it.clone(), format!("*.{it}")]));
+        .extend(domain.iter().flat_map(|name| [name.clone(), format!("*.{name}")]));
     let site = Site::new(service, SiteOptions { token, domain });
     site.meet_peers(address.port());
     connections::serve(port, web.guard(site.pages(), address, has_login)).await

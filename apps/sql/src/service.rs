@@ -256,7 +256,7 @@ async fn pass_barriers(replica: Replica<Machine>, mut waiting: mpsc::UnboundedRe
         // A reader may have left.
         readers
             .drain(..)
-            .for_each(|it| drop(it.send(passed.clone())));
+            .for_each(|reader| drop(reader.send(passed.clone())));
     }
 }
 

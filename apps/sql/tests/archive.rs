@@ -102,8 +102,8 @@ fn one_database_goes_back_while_another_takes_writes() {
 fn scratch_files(group: &Archived) -> usize {
     let files = fs::read_dir(group.path("1/state")).expect("it is there");
     let is_scratch = |name: &str| name.starts_with("replay-");
-    let names = files.flatten().map(|it| it.file_name());
-    names.filter(|it| is_scratch(&it.to_string_lossy())).count()
+    let names = files.flatten().map(|file| file.file_name());
+    names.filter(|name| is_scratch(&name.to_string_lossy())).count()
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_deleted_database_comes_back_with_its_limits_and_as_a_file() {
     let file = rusqlite::Connection::open(group.path("ada.sqlite")).expect("it opens");
     let row = file.query_row("SELECT x FROM t", [], |row| row.get(0));
     assert_eq!(row, Ok("old".to_owned()));
-    assert!(group.run(&export).is_err_and(|it| it.contains("exists")));
+    assert!(group.run(&export).is_err_and(|error| error.contains("exists")));
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn a_store_that_fails_costs_no_write_and_is_reported() {
     let sql = &group.serve(&[])[0];
     create(sql, "ada");
     let wait_for = |part: &str, read: &dyn Fn() -> String| {
-        eventually(|| Some(read()).filter(|it| it.contains(part)).ok_or_else(read))
+        eventually(|| Some(read()).filter(|text| text.contains(part)).ok_or_else(read))
     };
     wait_for("nothing was archived since", &|| sql.log());
     wait_for(r#""behind_since":"2"#, &|| manage(sql, "GET", "", ""));

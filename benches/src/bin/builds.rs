@@ -48,14 +48,14 @@ fn main() -> ExitCode {
             &format!("{clients} clients: median"),
             "us",
             paces,
-            |it| it.median_us,
+            |result| result.median_us,
         );
         tell(
             &mut report,
             &format!("{clients} clients: rate"),
             "writes/s",
             paces,
-            |it| it.rate,
+            |result| result.rate,
         );
     }
     report.finish()
@@ -70,7 +70,7 @@ fn tell(
 ) {
     let [before, after] = paces
         .each_ref()
-        .map(|it| Vec::from_iter(it.iter().map(pick)));
+        .map(|results| Vec::from_iter(results.iter().map(pick)));
     report.figure(&format!("{name} before"), unit, Spread::of(&before));
     report.figure(&format!("{name} after"), unit, Spread::of(&after));
     report.figure(

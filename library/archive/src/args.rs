@@ -148,6 +148,6 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
         Duration::from_secs(100 * 366 * 86_400),
     );
     let duration = humantime::parse_duration(text).ok();
-    let duration = duration.filter(|it| (least..=most).contains(it));
+    let duration = duration.filter(|parsed| (least..=most).contains(parsed));
     duration.ok_or("write it like 500ms, 10m, 6h or 14d; it may be 10ms to 100y")
 }

@@ -142,7 +142,7 @@ impl Bucket {
 
     /// Reads several objects at once. An object that is damaged or missing has an error of its own.
     pub fn get_all(&self, names: &[String]) -> Result<Vec<Result<Bytes>>> {
-        let paths: Vec<Path> = names.iter().map(|it| it.as_str().into()).collect();
+        let paths: Vec<Path> = names.iter().map(|name| name.as_str().into()).collect();
         let objects = self.call_all(paths, |store, path| async move {
             unless_missing(download(&*store, &path).await)
         })?;
@@ -167,7 +167,7 @@ impl Bucket {
 
     /// Does the same for several folders at once.
     pub fn list_all(&self, folders: &[String]) -> Result<Vec<Vec<ObjectMeta>>> {
-        let paths: Vec<Path> = folders.iter().map(|it| it.as_str().into()).collect();
+        let paths: Vec<Path> = folders.iter().map(|folder| folder.as_str().into()).collect();
         self.call_all(paths, |store, path| store.list(Some(&path)).try_collect())
     }
 
@@ -190,7 +190,7 @@ impl Bucket {
     }
 
     pub fn delete_folder(&self, folder: &str) -> Result<()> {
-        self.delete(self.list(folder)?.into_iter().map(|it| it.location.into()))
+        self.delete(self.list(folder)?.into_iter().map(|object| object.location.into()))
     }
 
     pub fn delete(&self, names: impl IntoIterator<Item = String>) -> Result<()> {
@@ -238,7 +238,7 @@ impl Bucket {
 
     fn warn_of_retry(&self, reason: &str) {
         let mut warned_at = (self.warned_at.lock()).unwrap_or_else(PoisonError::into_inner);
-        if warned_at.is_none_or(|it| it.elapsed() >= WARNING_INTERVAL) {
+        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned_at = Some(Instant::now());
             let (error, limit) = (self.failed(reason), self.timeouts.retry);
             tracing::warn!("retrying for up to {limit:?}: {error}");

@@ -47,7 +47,7 @@ impl Bucket {
             let mut ends = segments
                 .into_iter()
                 .rev()
-                .map(|it| self.end_of(history, it));
+                .map(|segment| self.end_of(history, segment));
             ends.find(|end| !matches!(end, Err(ArchiveError::Damaged { .. })))
         };
         for day in self.folders(&history.log())?.iter().rev() {
@@ -73,7 +73,7 @@ impl Bucket {
 pub(crate) fn parsed<N: Ord>(objects: &[ObjectMeta], parse: fn(&str) -> Option<N>) -> Vec<N> {
     let names = objects
         .iter()
-        .filter_map(|it| parse(it.location.filename()?));
+        .filter_map(|object| parse(object.location.filename()?));
     let mut names: Vec<N> = names.collect();
     names.sort();
     names

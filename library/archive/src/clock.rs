@@ -140,7 +140,7 @@ impl WallClock {
     }
 
     fn sample_at(&self, cluster: u64) -> Sample {
-        let next = self.samples.partition_point(|it| it.cluster <= cluster);
+        let next = self.samples.partition_point(|sample| sample.cluster <= cluster);
         let from = self.samples[next.saturating_sub(1)];
         match self.samples.get(next) {
             Some(&to) if next > 0 && is_steady(from, to) => {
@@ -154,9 +154,9 @@ impl WallClock {
     /// Returns the wall-clock times before and after each jump.
     pub(crate) fn jumps(&self) -> Vec<(SystemTime, SystemTime)> {
         let pairs = self.samples.windows(2);
-        let jumps = pairs.filter(|it| it[0].drift(it[1]) >= STEP && !is_steady(it[0], it[1]));
+        let jumps = pairs.filter(|pair| pair[0].drift(pair[1]) >= STEP && !is_steady(pair[0], pair[1]));
         jumps
-            .map(|it| (moment(it[0].wall), moment(it[1].wall)))
+            .map(|pair| (moment(pair[0].wall), moment(pair[1].wall)))
             .collect()
     }
 
@@ -195,9 +195,9 @@ impl WallClock {
     /// Returns the samples that cover a range of cluster time.
     fn between(&self, first: u64, last: u64) -> Vec<Sample> {
         let inner = self.samples.iter().copied();
-        let inner = inner.filter(|it| first < it.cluster && it.cluster < last);
+        let inner = inner.filter(|sample| first < sample.cluster && sample.cluster < last);
         // A jump that is in progress at `last` must remain visible.
-        let next = self.samples.partition_point(|it| it.cluster < last);
+        let next = self.samples.partition_point(|sample| sample.cluster < last);
         let end = match self.samples[next.saturating_sub(1)..] {
             [from, to, ..] if next > 0 && !is_steady(from, to) => to,
             _ => self.sample_at(last),
@@ -216,7 +216,7 @@ fn is_steady(from: Sample, to: Sample) -> bool {
 /// Returns whether the wall clock may have shown `wall` between two samples that enclose a jump.
 fn is_near_jump(wall: u64, from: Sample, to: Sample) -> bool {
     let elapsed = to.cluster.saturating_sub(from.cluster).max(STEP);
-    let is_within = |distance: Option<u64>| distance.is_some_and(|it| it <= elapsed);
+    let is_within = |distance: Option<u64>| distance.is_some_and(|distance_nanos| distance_nanos <= elapsed);
     is_within(wall.checked_sub(from.wall)) || is_within(to.wall.checked_sub(wall))
 }
 
@@ -320,7 +320,7 @@ mod tests {
         leader.jump(-60);
         let after = leader.run(700);
         leader.assert_translates(&before[..76]);
-        assert!(after[..120].iter().all(|it| leader.is_ambiguous(it.wall)));
+        assert!(after[..120].iter().all(|sample| leader.is_ambiguous(sample.wall)));
         leader.assert_translates(&after[124..]);
     }
 
@@ -342,7 +342,7 @@ mod tests {
         // Cluster time resumes at the last entry, although the archive ends later.
         leader.now = Sample::in_sync(START + 50 * STEP);
         let after = leader.run(100);
-        assert!(after[..99].iter().all(|it| leader.is_ambiguous(it.wall)));
+        assert!(after[..99].iter().all(|sample| leader.is_ambiguous(sample.wall)));
         leader.assert_translates(&after[104..]);
     }
 }

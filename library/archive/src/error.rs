@@ -94,7 +94,7 @@ pub enum ArchiveError {
     #[error(
         "history {history} has a gap after '{}', {}; name a moment outside of the gap",
         Utc(*after),
-        until.map_or("and no snapshot behind it".into(), |it| format!("and goes on at '{}'", Utc::after(it)))
+        until.map_or("and no snapshot behind it".into(), |time| format!("and goes on at '{}'", Utc::after(time)))
     )]
     Gap {
         /// The history.
@@ -130,7 +130,7 @@ pub enum ArchiveError {
     /// The leader's wall clock jumped, so that it skipped or repeated the requested time.
     #[error(
         "the time is ambiguous in history {history}, because the leader's clock skipped or repeated it; use --at-cluster-time with {}",
-        Vec::from_iter(cluster_times.iter().map(|it| format!("'{}'", Utc(*it)))).join(" or ")
+        Vec::from_iter(cluster_times.iter().map(|time| format!("'{}'", Utc(*time)))).join(" or ")
     )]
     AmbiguousTime {
         /// The history.

@@ -61,7 +61,7 @@ impl History {
     pub fn after(histories: &[Self]) -> Result<Self> {
         let id = u64::from_le_bytes(random()?);
         Ok(Self {
-            number: histories.last().map_or(1, |it| it.number + 1),
+            number: histories.last().map_or(1, |last| last.number + 1),
             id: HistoryId(id),
             cluster: id,
             opened: nanos(SystemTime::now()),
@@ -104,8 +104,8 @@ impl Bucket {
             }
         }
         histories.extend(self.unrecorded(&histories)?);
-        histories.sort_by_key(|it| (it.number, it.opened));
-        let is_lost = |(number, _): &(u64, _)| histories.iter().all(|it| it.number != *number);
+        histories.sort_by_key(|history| (history.number, history.opened));
+        let is_lost = |(number, _): &(u64, _)| histories.iter().all(|history| history.number != *number);
         match damaged.into_iter().find(is_lost) {
             Some((_, error)) => Err(error),
             None => Ok(histories),
@@ -115,8 +115,8 @@ impl Bucket {
     /// Returns the histories that have segments but are not among `recorded`.
     fn unrecorded(&self, recorded: &[History]) -> Result<Vec<History>> {
         let folders = self.folders("")?;
-        let ids = folders.iter().filter_map(|it| it.parse::<HistoryId>().ok());
-        let ids = ids.filter(|id| recorded.iter().all(|it| it.id != *id));
+        let ids = folders.iter().filter_map(|folder| folder.parse::<HistoryId>().ok());
+        let ids = ids.filter(|id| recorded.iter().all(|history| history.id != *id));
         let ends = ids.filter_map(|id| self.end(id).transpose());
         ends.map(|end| Ok(end?.history)).collect()
     }
@@ -137,7 +137,7 @@ impl Bucket {
             for other in &histories {
                 let end = self.end(other.id)?;
                 highest = end
-                    .map_or(0, |it| it.revision)
+                    .map_or(0, |last| last.revision)
                     .max(other.revision)
                     .max(highest);
             }
@@ -157,7 +157,7 @@ impl Bucket {
     fn check_first(&self, origin: &Origin, histories: &[History]) -> Result<()> {
         let mut restored = histories
             .iter()
-            .filter_map(|it| Some((it.id, it.origin.as_ref()?)));
+            .filter_map(|history| Some((history.id, history.origin.as_ref()?)));
         match restored.rfind(|(_, other)| other.members == origin.members) {
             Some((id, other)) if other.first != origin.first && self.end(id)?.is_none() => {
                 Err(ArchiveError::Opened(id, moment(other.time)))

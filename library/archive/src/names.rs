@@ -121,7 +121,7 @@ impl SnapshotName {
 
 impl Sample {
     pub fn path(self, history: HistoryId) -> String {
-        let [cluster, wall] = [self.cluster, self.wall].map(|it| calendar(it).format(TIME));
+        let [cluster, wall] = [self.cluster, self.wall].map(|nanos| calendar(nanos).format(TIME));
         format!("{}/{cluster}_{wall}", history.clock())
     }
 

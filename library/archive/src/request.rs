@@ -120,7 +120,7 @@ impl Attempt {
         while Instant::now() < self.deadline(idle) {
             if let Ok(result) = timeout_at(self.deadline(idle), &mut request).await {
                 let panicked = "the client panicked; check the endpoint and the credentials";
-                return result.map_err(|_| panicked)?.map_err(|it| explain(&it));
+                return result.map_err(|_| panicked)?.map_err(|error| explain(&error));
             }
         }
         self.set_transient(true);
@@ -133,18 +133,18 @@ pub(crate) fn explain(error: &(dyn std::error::Error + 'static)) -> String {
     let whole = error.to_string();
     let words = whole.split_whitespace().collect::<Vec<_>>().join(" ");
     let mut text: String = words.chars().take(REASON_CHARS_MAX).collect();
-    let causes = std::iter::successors(Some(error), |it| it.source());
+    let causes = std::iter::successors(Some(error), |cause| cause.source());
     if let Some(cause) = causes
         .last()
         .map(ToString::to_string)
-        .filter(|it| !whole.contains(it))
+        .filter(|text| !whole.contains(text))
     {
         text += &format!(": {cause}");
     }
     // Without credentials, the client asks the cloud's own machine for some, at this address.
     if ["169.254.169.254", "403 Forbidden", "401 Unauthorized"]
         .iter()
-        .any(|it| whole.contains(it))
+        .any(|marker| whole.contains(marker))
     {
         text += "; are the credentials set, and right? For S3, they are AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
     }

@@ -167,7 +167,7 @@ mod tests {
         let (key, other) = (Key::new(&[1; 32]), Key::new(&[2; 32]));
         let object = seal(key.as_ref(), "name", CONTENT).expect("it is sealed");
         let plain = seal(None, "name", CONTENT).expect("it is sealed");
-        let shows = |object: &[u8]| object.windows(6).any(|it| it == b"secret");
+        let shows = |object: &[u8]| object.windows(6).any(|window| window == b"secret");
         assert!(shows(&plain) && !shows(&object));
         let rest = &object[..object.len() - 4];
         let moved = [rest, &checksum("other", rest)].concat();

@@ -37,7 +37,7 @@ fn date(text: &str) -> Option<SystemTime> {
     let time = formats.into_iter().find_map(|format| {
         let zoned = DateTime::parse_from_str(&text, &format!("{format} %#z"));
         let plain = || NaiveDateTime::parse_from_str(&text, format);
-        zoned.map(|it| it.naive_utc()).or_else(|_| plain()).ok()
+        zoned.map(|parsed| parsed.naive_utc()).or_else(|_| plain()).ok()
     })?;
     let nanos = time.and_utc().timestamp_nanos_opt()?;
     Some(moment(nanos.try_into().ok()?))
@@ -96,7 +96,7 @@ mod tests {
             "2026-12-20 05:12:00 +0200",
             "2026-12-19 22:12 -05",
         ] {
-            let shown = parse(text).map(|it| Utc(it).to_string());
+            let shown = parse(text).map(|parsed| Utc(parsed).to_string());
             assert_eq!(
                 shown.as_deref(),
                 Ok("2026-12-20 03:12:00.000 UTC"),

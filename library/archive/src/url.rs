@@ -48,7 +48,7 @@ fn redact(url: &str) -> String {
 
 fn find(text: &str) -> Result<Found, Box<dyn Error>> {
     // `s3:/bucket` is a mistake, and no directory.
-    if !text.split('/').next().is_some_and(|it| it.contains(':')) {
+    if !text.split('/').next().is_some_and(|first| first.contains(':')) {
         return directory(Path::new(text));
     }
     let url = Url::parse(text)?;
@@ -129,7 +129,7 @@ fn check_variables<K: FromStr>(prefix: &str) -> Result<(), String> {
 
 /// The result never contains the value, which may be a secret.
 fn fault_of_variable(name: &str, value: &str) -> Option<&'static str> {
-    let has = |parts: &[&str]| parts.iter().any(|it| name.contains(it));
+    let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     if has(&["SERVICE_ACCOUNT_KEY", "CERTIFICATE"]) {
         None
     } else if value.contains(char::is_control) {
@@ -155,14 +155,14 @@ fn fault_of_endpoint(value: &str) -> Option<&'static str> {
 }
 
 fn is_name(text: &str) -> bool {
-    (text.chars()).all(|it| it.is_ascii_alphanumeric() || ".-_".contains(it))
+    (text.chars()).all(|character| character.is_ascii_alphanumeric() || ".-_".contains(character))
 }
 
 /// Whoever names an endpoint with `http://` means it, as with the tools of AWS.
 fn s3() -> AmazonS3Builder {
     let names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
     let endpoint = names.into_iter().find_map(|name| env::var(name).ok());
-    match endpoint.is_some_and(|it| it.starts_with("http://")) {
+    match endpoint.is_some_and(|url| url.starts_with("http://")) {
         true => AmazonS3Builder::from_env().with_allow_http(true),
         false => AmazonS3Builder::from_env(),
     }

@@ -45,7 +45,7 @@ impl WorkDir {
     /// # Errors
     /// Those of [`temporary`](Self::temporary).
     pub fn near(path: &Path) -> io::Result<Self> {
-        let existing = path.ancestors().find(|it| it.exists());
+        let existing = path.ancestors().find(|ancestor| ancestor.exists());
         Self::temporary(existing.unwrap_or(Path::new(".")))
     }
 
@@ -71,7 +71,7 @@ impl WorkDir {
 
     /// Keeps the directory, and returns its path.
     pub fn keep(mut self) -> PathBuf {
-        registry().paths.retain(|it| *it != self.0);
+        registry().paths.retain(|path| *path != self.0);
         mem::take(&mut self.0)
     }
 }
@@ -79,7 +79,7 @@ impl WorkDir {
 impl Drop for WorkDir {
     fn drop(&mut self) {
         let paths = &mut registry().paths;
-        if let Some(at) = paths.iter().position(|it| *it == self.0) {
+        if let Some(at) = paths.iter().position(|path| *path == self.0) {
             remove(&paths.swap_remove(at));
         }
     }
@@ -94,7 +94,7 @@ fn remove(path: &Path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
     });
-    if !attempts.any(|it| it.is_ok()) {
+    if !attempts.any(|removed| removed.is_ok()) {
         tracing::warn!("cannot remove {}, which may contain data", path.display());
     }
 }
@@ -109,7 +109,7 @@ fn listen() -> io::Result<()> {
         let code = runtime.block_on(signal);
         // The lock is held until the exit, so that no directory is created or kept in between.
         let registry = registry();
-        registry.paths.iter().for_each(|it| remove(it));
+        registry.paths.iter().for_each(|path| remove(path));
         #[allow(clippy::exit, reason = "the signal requests it")]
         process::exit(code);
     };
@@ -142,7 +142,7 @@ fn exit_code_on_signal() -> io::Result<impl Future<Output = i32>> {
 #[cfg(unix)]
 fn is_ignored(signal: i32) -> Option<bool> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
-    let mask = status.lines().find_map(|it| it.strip_prefix("SigIgn:"))?;
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
     let mask = u128::from_str_radix(mask.trim(), 16).ok()?;
     Some(mask & (1 << (signal - 1)) != 0)
 }

@@ -158,9 +158,9 @@ impl Membership {
     pub fn promotion(&self, learner: ReplicaId) -> Vec<Change> {
         let replaced = self.member(learner).and_then(|member| member.replaces);
         let waits =
-            |it: &&Member| it.id != learner && it.replaces.is_some_and(|_| it.replaces == replaced);
+            |other: &&Member| other.id != learner && other.replaces.is_some_and(|_| other.replaces == replaced);
         let others = self.members.iter().filter(waits);
-        let others = others.map(|it| Change::SetRole(it.id, Role::Learner));
+        let others = others.map(|other| Change::SetRole(other.id, Role::Learner));
         let votes = Change::SetRole(learner, Role::Voter);
         let leaves = replaced.map(Change::Remove);
         [votes].into_iter().chain(others).chain(leaves).collect()
@@ -269,7 +269,7 @@ impl Leader {
         for member in &next.members {
             let is_other = common
                 .directory_id_of(member.id)
-                .is_some_and(|it| !member.may_be(it));
+                .is_some_and(|directory_id| !member.may_be(directory_id));
             if let Some(progress) = self.progress.get_mut(&member.id).filter(|_| is_other) {
                 // Rule 13: a new data directory counts only for what it has itself.
                 *progress = Progress::new(last, progress.last_contact);
@@ -328,7 +328,7 @@ impl Leader {
             member.promote_when_caught_up
                 && self.has_caught_up(common, member.id, self.last_at_heartbeat)
         });
-        waiting.map(|it| membership.promotion(it.id)).collect()
+        waiting.map(|learner| membership.promotion(learner.id)).collect()
     }
 }
 

@@ -132,7 +132,7 @@ impl Leader {
             return Err(Refusal::Busy);
         }
         let version = common.log.membership().version;
-        if proposal.members_version.is_some_and(|it| it != version) {
+        if proposal.members_version.is_some_and(|required| required != version) {
             return Err(Refusal::OtherVersion(version));
         }
         if proposal.kind != EntryKind::Membership {

@@ -66,8 +66,8 @@ impl One {
         self.raft.step(now, input);
         loop {
             let out = self.raft.outputs(now);
-            self.sent.extend(out.messages.into_iter().map(|it| *it));
-            self.sent.extend(out.acknowledgement.map(|it| *it));
+            self.sent.extend(out.messages.into_iter().map(|message| *message));
+            self.sent.extend(out.acknowledgement.map(|message| *message));
             let mut inputs = Vec::new();
             inputs.extend(out.write.map(|write| Input::Flushed(write.number)));
             inputs.extend(out.apply.last().map(Input::Applied));

@@ -403,7 +403,7 @@ fn only_a_few_batches_wait_to_be_applied() {
             }
             let out = raft.outputs(now);
             ends.extend(out.apply.last());
-            waiting = out.messages.into_iter().map(|it| *it).collect();
+            waiting = out.messages.into_iter().map(|message| *message).collect();
             match out.write {
                 Some(write) => raft.step(now, Input::Flushed(write.number)),
                 None if waiting.is_empty() => break,

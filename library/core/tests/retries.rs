@@ -122,5 +122,5 @@ fn a_leader_does_not_wait_for_entries_that_its_follower_already_has() {
     let sent = raft.outputs(now).messages;
     let has_entries =
         |body: &Body| matches!(body, Body::AppendEntries(it) if !it.entries.is_empty());
-    assert!(sent.iter().any(|it| has_entries(&it.body)), "{sent:?}");
+    assert!(sent.iter().any(|message| has_entries(&message.body)), "{sent:?}");
 }

@@ -66,8 +66,8 @@ fn said(raft: &mut Raft) -> Vec<Body> {
     let mut said = Vec::new();
     loop {
         let outputs = raft.outputs(NOW);
-        said.extend(outputs.messages.into_iter().map(|it| it.body));
-        said.extend(outputs.acknowledgement.map(|it| it.body));
+        said.extend(outputs.messages.into_iter().map(|message| message.body));
+        said.extend(outputs.acknowledgement.map(|message| message.body));
         match outputs.write.map(|write| write.number) {
             Some(write) => raft.step(NOW, Input::Flushed(write)),
             None => return said,

@@ -38,7 +38,7 @@ impl AddressChanges {
         }
         if is_recorded(members, id, &address) {
             self.found.remove(&id);
-        } else if self.found.get(&id).is_none_or(|it| it.address != address) {
+        } else if self.found.get(&id).is_none_or(|found| found.address != address) {
             let since = now.monotonic;
             self.found.insert(id, Found { address, since });
         }
@@ -88,12 +88,12 @@ impl AddressChanges {
     /// Adds the members whose recorded addresses the others now have: two that swapped their addresses must be recorded
     /// together. Leaves out who has the address of a member that was found nowhere else.
     fn with_displaced(&self, members: &Membership, mut moving: Vec<ReplicaId>) -> Vec<ReplicaId> {
-        let has_moved = |id: ReplicaId| self.moved(members).any(|(it, _)| it == id);
+        let has_moved = |id: ReplicaId| self.moved(members).any(|(other, _)| other == id);
         let mut at = 0;
         while let Some(id) = moving.get(at).copied() {
             at += 1;
             let displaced = self.displaced(members, id);
-            moving.extend(displaced.filter(|it| has_moved(*it) && !moving.contains(it)));
+            moving.extend(displaced.filter(|other| has_moved(*other) && !moving.contains(other)));
         }
         loop {
             let is_free = |id: &ReplicaId| {

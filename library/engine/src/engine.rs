@@ -176,7 +176,7 @@ impl<M: RawStateMachine> Engine<M> {
         let pieces = pieces.map(|(from, piece)| FileWork::Piece(from, piece));
         self.outputs.files = files.chain(pieces).collect();
         self.send_snapshots(now, raft.snapshot_replies);
-        raft.events.into_iter().for_each(|it| self.event(now, it));
+        raft.events.into_iter().for_each(|event| self.event(now, event));
         for (number, refusal) in raft.refused {
             self.proposal_refused(now, number, refusal);
         }
@@ -205,7 +205,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
         raft.questions
             .into_iter()
-            .for_each(|it| self.questions.add(it));
+            .for_each(|query| self.questions.add(query));
         let ready = self.reads.ready(self.applying).map(ApplyWork::Read);
         self.outputs.apply.extend(ready);
         let ready = self.questions.ready(self.applying).map(ApplyWork::Question);

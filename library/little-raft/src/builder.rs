@@ -422,7 +422,7 @@ impl<M: RawStateMachine> Builder<M> {
     fn cluster_to_found(&self, storage: &dyn Storage) -> (u64, Vec<Member>) {
         // If it can't be read, opening the storage says so, and why.
         let recorded = storage.identity().ok().flatten();
-        match recorded.filter(|it| is_bootstrapped_by(it, &self.bootstrap.token, &self.members)) {
+        match recorded.filter(|stored| is_bootstrapped_by(stored, &self.bootstrap.token, &self.members)) {
             Some(identity) => (identity.cluster, identity.initial_members),
             None => (
                 cluster_id(&self.bootstrap.token, &self.members),

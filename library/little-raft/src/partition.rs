@@ -125,7 +125,7 @@ mod tests {
         let cluster = Partition::default().wrap(link);
         let response = cluster.request("unknown", Bytes::new(), Duration::ZERO);
         assert_eq!(
-            response.map_err(|it| it.kind()),
+            response.map_err(|error| error.kind()),
             Err(io::ErrorKind::ConnectionRefused)
         );
     }

@@ -100,7 +100,7 @@ fn serve<M: RawStateMachine>(
             ..
         } => {
             let version = match members(replica, time)?
-                .and_then(|it| check_directory(&it, id, &directory_ids))
+                .and_then(|membership| check_directory(&membership, id, &directory_ids))
             {
                 Ok(version) => version,
                 Err(failure) => return Some(Err(failure)),
@@ -129,7 +129,7 @@ fn check_directory(
     directory_ids: &[u64],
 ) -> Result<u64, Failure> {
     let bound_to = members.member(id).and_then(|member| member.directory_id);
-    match bound_to.is_some_and(|it| directory_ids.contains(&it)) {
+    match bound_to.is_some_and(|bound| directory_ids.contains(&bound)) {
         true => Ok(members.version),
         false => Err(Failure::Refused(format!(
             "it has no replica {id} with this data directory"
@@ -173,7 +173,7 @@ fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
 
 fn addresses<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let members = replica.status().members;
-    let addresses: Vec<String> = members.iter().map(|it| it.address.clone()).collect();
+    let addresses: Vec<String> = members.iter().map(|member| member.address.clone()).collect();
     addresses.to_bytes()
 }
 

@@ -366,11 +366,11 @@ impl SharedStatus {
         status.applied_term = raft.term_at(raft.applied()).unwrap_or(0);
         status.followers.clear();
         let round_trips = &known.pace.round_trips;
-        status.followers.extend(raft.followers().map(|it| Follower {
-            id: it.id,
-            durable: it.match_index,
-            needs_snapshot: it.needs_snapshot.is_some(),
-            round_trip: round_trips.get(&it.id).copied(),
+        status.followers.extend(raft.followers().map(|follower| Follower {
+            id: follower.id,
+            durable: follower.match_index,
+            needs_snapshot: follower.needs_snapshot.is_some(),
+            round_trip: round_trips.get(&follower.id).copied(),
         }));
         let leadership = (raft.state(), raft.term(), raft.leader());
         let timing = raft.config().timing;

@@ -102,7 +102,7 @@ impl Notes {
 
 fn parse(name: &str) -> Option<(EntryId, Note)> {
     let (entry, extension) = name.split_once('.')?;
-    let note = Note::ALL.iter().find(|it| it.extension() == extension)?;
+    let note = Note::ALL.iter().find(|note| note.extension() == extension)?;
     Some((entry.replace('-', ":").parse().ok()?, *note))
 }
 

@@ -38,7 +38,7 @@ fn mistakes_are_explained_and_change_nothing() {
     };
     let join = |id: u64, at: &str| {
         let builder = builder(id, &other).join([at]).address(&fourth);
-        builder.bootstrap(|it| it.join_timeout = Duration::ZERO)
+        builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO)
     };
 
     let group = [1, 2, 3].map(|id| {
@@ -47,8 +47,8 @@ fn mistakes_are_explained_and_change_nothing() {
     });
     until("all are bound to their directories", || {
         let members = group[0].status().members;
-        let mut bound = members.iter().map(|it| it.directory_id.is_some());
-        bound.all(|it| it).then_some(())
+        let mut bound = members.iter().map(|member| member.directory_id.is_some());
+        bound.all(|is_bound| is_bound).then_some(())
     });
     let version = group[0].status().members_version;
     let client = Client::<Witness>::new([first.as_str()]);
@@ -85,7 +85,7 @@ fn mistakes_are_explained_and_change_nothing() {
         ),
         (
             "joins another cluster",
-            &|| error(join(4, first).bootstrap(|it| it.cluster_id = Some(7))),
+            &|| error(join(4, first).bootstrap(|bootstrap| bootstrap.cluster_id = Some(7))),
             "not to 0000000000000007",
         ),
         (

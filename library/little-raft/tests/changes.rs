@@ -24,8 +24,8 @@ fn joining(group: &Group, id: u64) -> Replica<Journal> {
     let cluster = group.at(group.leader()).status().cluster_id;
     let builder = Replica::builder(id)
         .members([(id, "")])
-        .bootstrap(|it| it.wait_to_be_added = true)
-        .bootstrap(|it| it.cluster_id = Some(cluster));
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
+        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster));
     let builder = builder.storage(MemoryStorage::new()).timing(timing());
     let builder = builder.cluster(group.hub.link(id));
     builder.start(Journal::default).expect("it starts")
@@ -43,12 +43,12 @@ fn settled(group: &Group) -> u64 {
     until("the data directories are bound", || {
         let statuses: Vec<_> = group.running().map(Replica::status).collect();
         let version = statuses[0].members_version;
-        let is_settled = statuses.iter().all(|it| {
-            let is_bound = it
+        let is_settled = statuses.iter().all(|status| {
+            let is_bound = status
                 .members
                 .iter()
                 .all(|member| member.directory_id.is_some());
-            is_bound && it.members_version == version && it.committed == it.last
+            is_bound && status.members_version == version && status.committed == status.last
         });
         is_settled.then_some(version)
     })
@@ -65,8 +65,8 @@ fn cut_off(group: &Group, change: MemberChange) -> Lost {
         .collect();
     let change = group.at(old).change_members(change);
     let new = until("another leads", || {
-        let mut others = group.running().filter(|it| it.id().0 != old);
-        let leader = others.find_map(|it| it.status().leader)?.0;
+        let mut others = group.running().filter(|replica| replica.id().0 != old);
+        let leader = others.find_map(|replica| replica.status().leader)?.0;
         (leader != old).then_some(leader)
     });
     drop(lost);
@@ -81,7 +81,7 @@ struct Lost {
 /// Pitfall 54: the old leader catches up by a snapshot, which does not show whether the change was committed.
 #[test]
 fn p54_a_change_that_a_snapshot_covers_is_unknown() {
-    let group = Group::with(3, |builder| builder.options(|it| it.snapshot_entries = 20));
+    let group = Group::with(3, |builder| builder.options(|options| options.snapshot_entries = 20));
     let Lost { new, change } = cut_off(&group, MemberChange::new().add(4, "four"));
     let log = group.storages[new as usize - 1].reader();
     until("the log begins after it", || {

@@ -54,8 +54,8 @@ impl Group {
 
     fn leader(&self) -> u64 {
         until("a leader", || {
-            let leads = |it: &&Replica<Journal>| it.status().leader == Some(it.id());
-            self.running().find(leads).map(|it| it.id().0)
+            let leads = |replica: &&Replica<Journal>| replica.status().leader == Some(replica.id());
+            self.running().find(leads).map(|replica| replica.id().0)
         })
     }
 
@@ -131,7 +131,7 @@ fn the_leader_answers_questions_from_outside() {
     let mut group = Group::new("questions", 3);
     let (leader, term) = (
         group.leader(),
-        group.running().next().map(|it| it.status().term),
+        group.running().next().map(|replica| replica.status().term),
     );
     let client = Client::<Journal>::new([group.address(leader)]);
     let answer = outcome(client.ask_leader("who leads")).expect("it answers");
@@ -157,7 +157,7 @@ fn members_change_from_outside_while_leaders_die() {
     let joins = group
         .builder(4)
         .members((group.members.iter().cloned()).chain([(4, new.clone())]))
-        .bootstrap(|it| it.wait_to_be_added = true);
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let joined = joins.start(Journal::default).expect("it starts");
     let change = MemberChange::new().replace(lost, 4, &new).within(BOUND);
     let changed = client.change_members(change);
@@ -202,7 +202,7 @@ fn who_reaches_no_majority_hears_why_in_time() {
     until("it steps down", || {
         group
             .running()
-            .all(|it| it.status().leader.is_none())
+            .all(|replica| replica.status().leader.is_none())
             .then_some(())
     });
     let client = client.timeout(soon);
@@ -224,7 +224,7 @@ fn a_witness_sends_clients_on() {
         let replica = Replica::builder(id).data_dir(dir.0.join(id.to_string()));
         replica
             .members(members.clone())
-            .bootstrap(|it| it.witnesses = vec![3.into()])
+            .bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])
             .timing(timing())
     };
     let _full = [1, 2].map(|id| {
@@ -234,7 +234,7 @@ fn a_witness_sends_clients_on() {
     let third = Replica::builder(3).data_dir(dir.0.join("3"));
     let third = third
         .members(members.clone())
-        .bootstrap(|it| it.witnesses = vec![3.into()])
+        .bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])
         .timing(timing());
     let _witness = third.start_witness().expect("it starts");
     let client = Client::<Journal>::new([members[2].1.as_str()]);

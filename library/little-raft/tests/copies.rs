@@ -48,7 +48,7 @@ impl Three {
         let mut group: Vec<_> = (1..=3).map(start).collect();
         outcome(group[0].propose("a".into())).expect("it is applied");
         let leader = until("a leader", || group[0].status().leader);
-        let at = group.iter().position(|it| it.id() == leader);
+        let at = group.iter().position(|replica| replica.id() == leader);
         let leader = group.remove(at.expect("it is one of them"));
         let id = group[0].id().0;
         stop([group.remove(0)]);

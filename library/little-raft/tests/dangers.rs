@@ -179,7 +179,7 @@ fn stale_reads_without_end_keep_no_follower_from_applying() {
     let group = Group::new(3);
     let leader = group.at(group.leader());
     let mut replicas = group.running();
-    let follower = replicas.find(|it| it.id() != leader.id());
+    let follower = replicas.find(|replica| replica.id() != leader.id());
     let follower = follower.expect("two of them");
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -225,7 +225,7 @@ fn a_command_that_fits_into_no_message_is_refused() {
 fn a_leader_that_can_commit_nothing_takes_only_so_much() {
     let bytes_max = 10_000;
     let group = Group::with(3, |builder| {
-        builder.options(|it| it.uncommitted_bytes = bytes_max)
+        builder.options(|options| options.uncommitted_bytes = bytes_max)
     });
     let leader = group.leader();
     let patient = Timing {
@@ -298,7 +298,7 @@ fn p54_what_another_leader_committed_is_answered() {
     let options = little_raft::request::ProposeOptions::new().within(Duration::MAX);
     let kept = group.at(old).propose_with("kept".into(), options);
     until("a follower has it", || {
-        let lasts = group.running().map(|it| it.status().last);
+        let lasts = group.running().map(|replica| replica.status().last);
         (lasts.filter(|last| *last > before).count() >= 2).then_some(())
     });
     another_leader(&group, old);
@@ -309,7 +309,7 @@ fn p54_what_another_leader_committed_is_answered() {
 fn another_leader(group: &Group, old: u64) -> u64 {
     until("another leader", || {
         let mut leaders = group.running().map(Replica::status);
-        let is_other = |it: &Status| it.state == State::Leader && it.id.0 != old;
+        let is_other = |status: &Status| status.state == State::Leader && status.id.0 != old;
         leaders.find(is_other).map(|status| status.id.0)
     })
 }
@@ -627,7 +627,7 @@ fn a_stuck_machine_blocks_neither_status_nor_other_replicas() {
     // The leader's own entries come first. They are not applied by the state machine.
     until("the data directories are bound", || {
         let status = group.at(follower).status();
-        let bound = status.members.iter().all(|it| it.directory_id.is_some());
+        let bound = status.members.iter().all(|member| member.directory_id.is_some());
         (bound && status.applied == group.at(leader).status().last).then_some(())
     });
     stuck.store(true, Ordering::SeqCst);

@@ -88,7 +88,7 @@ impl Group {
                 .storage(storage(MemoryStorage::new()))
                 .cluster(hub.link(id))
                 .observer(hear)
-                .options(|it| it.digest_interval = interval);
+                .options(|options| options.digest_interval = interval);
             builder
                 .start(common::prepared(Sum(state.clone())))
                 .expect("it starts")
@@ -250,7 +250,7 @@ fn an_idle_group_writes_nothing() {
     let leader = group.leader();
     outcome(group.replicas[leader].propose("three".into())).expect("a majority runs");
     let entries_and_writes = || {
-        let entries = group.replicas.iter().map(|it| it.status().last);
+        let entries = group.replicas.iter().map(|replica| replica.status().last);
         (entries.max(), writes.load(Ordering::SeqCst))
     };
     let (mut before, mut since) = (entries_and_writes(), Instant::now());

@@ -60,7 +60,7 @@ fn a_snapshot_and_the_log_after_it_bring_everything_back() {
     let members = members(1);
     let start = || {
         builder(1, &members, &dir.0)
-            .options(|it| it.snapshot_entries = 20)
+            .options(|options| options.snapshot_entries = 20)
             .start(Journal::default)
             .expect("it starts")
     };
@@ -104,7 +104,7 @@ fn a_damaged_snapshot_is_passed_over_and_without_any_the_replica_refuses_to_star
     let members = members(1);
     let start = || {
         builder(1, &members, &dir.0)
-            .options(|it| it.snapshot_entries = 20)
+            .options(|options| options.snapshot_entries = 20)
             .start(Journal::default)
     };
     let replica = start().expect("it starts");
@@ -171,7 +171,7 @@ fn a_snapshot_of_another_group_is_refused_and_nothing_is_lost() {
     let _bound = Bound::new();
     let dirs = [Dir::new("group-a"), Dir::new("group-b")];
     let start = |group: &Dir, members: &[(u64, String)]| {
-        let builder = builder(1, members, &group.0).options(|it| it.snapshot_entries = 20);
+        let builder = builder(1, members, &group.0).options(|options| options.snapshot_entries = 20);
         builder.start(Journal::default)
     };
     let (ours, theirs) = (members(1), members(1));
@@ -243,7 +243,7 @@ fn settings_that_cannot_be_are_refused_by_name_and_leave_no_directory() {
     let dir = Dir::new("settings");
     let place = dir.0.join("1");
     let of = |members: &[(u64, &str)]| {
-        let members: Vec<(u64, String)> = members.iter().map(|it| (it.0, it.1.into())).collect();
+        let members: Vec<(u64, String)> = members.iter().map(|member| (member.0, member.1.into())).collect();
         Replica::builder(1).members(members).data_dir(&place)
     };
     let two = [(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")];
@@ -268,15 +268,15 @@ fn settings_that_cannot_be_are_refused_by_name_and_leave_no_directory() {
             "member 2 can't be reached at \"0.0.0.0:7002\"",
         ),
         (
-            of(&two).bootstrap(|it| it.witnesses = [1, 2].map(Into::into).into()),
+            of(&two).bootstrap(|bootstrap| bootstrap.witnesses = [1, 2].map(Into::into).into()),
             "all members are witnesses",
         ),
         (
-            of(&two).bootstrap(|it| it.witnesses = vec![1.into()]),
+            of(&two).bootstrap(|bootstrap| bootstrap.witnesses = vec![1.into()]),
             "start it with `start_witness`",
         ),
         (
-            of(&two).bootstrap(|it| it.witnesses = vec![3.into()]),
+            of(&two).bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()]),
             "replica 3 is not among the members",
         ),
         (

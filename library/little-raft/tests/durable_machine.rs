@@ -31,8 +31,8 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
         Replica::<Counter>::builder(id)
             .members([(1, ""), (2, ""), (3, "")])
             .timing(timing())
-            .options(|it| it.retained_entries = Some(100))
-            .options(|it| it.cache_bytes = 1 << 20)
+            .options(|options| options.retained_entries = Some(100))
+            .options(|options| options.cache_bytes = 1 << 20)
             .storage(logs[id as usize - 1].clone())
             .cluster(hub.link(id))
             .start_any(common::prepared(Counter {
@@ -62,7 +62,7 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
     assert_eq!(count, total);
     assert!(applied < total, "it came by a view");
     let recipients = |counter: &Counter| counter.recipients.lock().expect("no panic").clone();
-    let recipients = [&first, &second].map(|it| outcome(it.read(recipients)).expect("it is read"));
+    let recipients = [&first, &second].map(|replica| outcome(replica.read(recipients)).expect("it is read"));
     assert!(recipients.concat().contains(&third.id()));
     // The replica deletes the received snapshot once the state machine reports its durable position.
     for _ in 0..100 {
@@ -103,7 +103,7 @@ fn a_durable_machine_starts_again_after_its_log_was_cut() {
         Replica::<Counter>::builder(1)
             .members([(1, "")])
             .timing(timing())
-            .options(|it| it.retained_bytes = Some(1 << 20))
+            .options(|options| options.retained_bytes = Some(1 << 20))
             .storage(WalStorage::new(&dir.0))
             .cluster(MemoryCluster::new().link(1))
             .start_any(common::prepared(Counter::open(&disk)))
@@ -142,7 +142,7 @@ fn a_durable_machine_keeps_no_more_bytes_of_the_log_than_asked_for() {
     let replica = Replica::<Counter>::builder(1)
         .members([(1, "")])
         .timing(timing())
-        .options(|it| it.retained_bytes = Some(1 << 20))
+        .options(|options| options.retained_bytes = Some(1 << 20))
         .storage(storage.clone())
         .cluster(MemoryCluster::new().link(1))
         .start_any(common::prepared(Counter::open(&Disk::default())))

@@ -41,7 +41,7 @@ fn round_trips<T: Value>(value: &T, blank: T) -> [io::Result<T>; 3] {
         Cell::<T>::COMMAND_ENCODING,
         Cell::<T>::RESPONSE_ENCODING.unwrap(),
     ];
-    let [command, response] = encodings.map(|it| (it.decode)(&(it.encode)(value)?));
+    let [command, response] = encodings.map(|encoding| (encoding.decode)(&(encoding.encode)(value)?));
     let state = || {
         let (mut bytes, mut restored) = (Vec::new(), Cell(blank));
         Cell(value.clone()).snapshot()?.write_to(&mut bytes)?;
@@ -174,7 +174,7 @@ enum Supported {
 fn common_types_and_attributes_round_trip() {
     for_all(|value: Supported| {
         for result in round_trips(&value, Supported::Wide(0, 0)) {
-            assert_eq!(result.map_err(|it| it.to_string()).as_ref(), Ok(&value));
+            assert_eq!(result.map_err(|error| error.to_string()).as_ref(), Ok(&value));
         }
     });
 }
@@ -247,7 +247,7 @@ fn with_default_stack(test: fn()) {
 }
 
 fn assert_depth_limits<T: Value>(nested: fn(usize) -> T) {
-    let accepted = |depth| round_trips(&nested(depth), nested(1)).map(|it| it.is_ok());
+    let accepted = |depth| round_trips(&nested(depth), nested(1)).map(|result| result.is_ok());
     assert_eq!(accepted(128), [true, true, true]);
     assert_eq!(accepted(129), [false, false, true]);
     assert_eq!(accepted(256), [false, false, true]);
@@ -257,7 +257,7 @@ fn assert_depth_limits<T: Value>(nested: fn(usize) -> T) {
 #[test]
 fn values_up_to_the_depth_limits_fit_on_the_stack() {
     with_default_stack(|| {
-        assert_depth_limits(|depth| (0..depth).fold(Chain::End, |it, _| Chain::Link(it.into())));
+        assert_depth_limits(|depth| (0..depth).fold(Chain::End, |inner, _| Chain::Link(inner.into())));
         assert_depth_limits(|depth| {
             let link = |next, _| Some(Box::new(TaggedChain::Link { next }));
             (0..depth).fold(None, link)

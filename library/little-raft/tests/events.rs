@@ -189,7 +189,7 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
     };
     let first = builder(1)
         .members([(1, "one")])
-        .options(|it| it.snapshot_entries = 5);
+        .options(|options| options.snapshot_entries = 5);
     let first = first.held_log_max(0).start(Journal::default);
     let first = first.expect("it starts");
     for _ in 0..20 {
@@ -209,8 +209,8 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
     });
     let second = builder(2)
         .members([(2, "two")])
-        .bootstrap(|it| it.wait_to_be_added = true)
-        .bootstrap(|it| it.cluster_id = Some(first.status().cluster_id))
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
+        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(first.status().cluster_id))
         .start(Journal::default)
         .expect("it starts");
     let change = MemberChange::new().add(2, "two");

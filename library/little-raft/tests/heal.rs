@@ -106,14 +106,14 @@ impl Group {
     /// Flips a bit of the first command in a replica's log.
     fn damage(&self, id: u64) {
         let files = fs::read_dir(self.data(id)).expect("it is there").flatten();
-        let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
-        let first = files.map(|it| it.path()).filter(is_segment).min();
+        let is_segment = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
+        let first = files.map(|file| file.path()).filter(is_segment).min();
         flip_a_bit(&first.expect("it has a log"));
     }
 
     fn snapshots(&self, id: u64) -> Vec<PathBuf> {
         let files = fs::read_dir(self.data(id).join("snapshots")).expect("it is there");
-        let mut files: Vec<_> = files.flatten().map(|it| it.path()).collect();
+        let mut files: Vec<_> = files.flatten().map(|file| file.path()).collect();
         files.sort();
         files
     }
@@ -128,7 +128,7 @@ impl Group {
     }
 
     fn commands(&self, id: u64) -> Vec<String> {
-        let read = || outcome(self.at(id).read(|it| it.commands.clone()));
+        let read = || outcome(self.at(id).read(|journal| journal.commands.clone()));
         until("a read", || read().ok())
     }
 
@@ -136,22 +136,22 @@ impl Group {
     fn await_whole(&self, id: u64) {
         let replica = self.at(id);
         until("it is whole", || {
-            let first = outcome(replica.read(|it| it.commands.first().cloned())).ok()?;
+            let first = outcome(replica.read(|journal| journal.commands.first().cloned())).ok()?;
             assert_eq!(first.as_deref(), Some(FIRST));
             let status = replica.status();
             let mut members = status.members.iter();
             let all_vote =
-                members.all(|it| it.role == Some(Role::Voter) && it.directory_id.is_some());
+                members.all(|member| member.role == Some(Role::Voter) && member.directory_id.is_some());
             let is_alone = status.members.len() == 1;
             let has_mark = is_alone || self.dir.0.join(format!("{id}.member")).exists();
-            (all_vote && has_mark && status.repair.is_none_or(|it| it.ended.is_some()))
+            (all_vote && has_mark && status.repair.is_none_or(|repair| repair.ended.is_some()))
                 .then_some(())
         });
     }
 
     fn has_told(&self, text: &str) -> bool {
         let told = self.told.lock().expect("no panic");
-        told.iter().any(|it| it.contains(text))
+        told.iter().any(|message| message.contains(text))
     }
 }
 
@@ -160,7 +160,7 @@ fn flip_a_bit(path: &Path) {
     let mut bytes = fs::read(path).expect("it is there");
     let at = bytes
         .windows(FIRST.len())
-        .position(|it| it == FIRST.as_bytes());
+        .position(|window| window == FIRST.as_bytes());
     let at = at.expect("it has the command");
     bytes[at] ^= 1;
     let file = fs::File::options().write(true).open(path);
@@ -205,7 +205,7 @@ fn damaged_data_stays_while_the_group_needs_it() {
 
 #[test]
 fn repairs_have_a_daily_limit() {
-    let mut group = Group::with("heal-limit", 3, |it| it.repairs_per_day = 1);
+    let mut group = Group::with("heal-limit", 3, |options| options.repairs_per_day = 1);
     for is_repaired in [true, false] {
         group.propose(3, "one more");
         group.stop(3);
@@ -244,13 +244,13 @@ fn a_copy_of_a_member_that_answers_is_not_renewed() {
             .status()
             .members
             .iter()
-            .all(|it| it.role == Some(Role::Voter))
+            .all(|member| member.role == Some(Role::Voter))
     );
 }
 
 #[test]
 fn rot_is_found_while_the_member_runs() {
-    let often = |it: &mut HealingOptions| it.scrub_interval = Duration::from_millis(50);
+    let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
     let mut group = Group::with("heal-rot", 3, often);
     group.propose(3, "the third");
     // The group needs this member now, so it runs on.
@@ -398,7 +398,7 @@ fn a_member_with_damaged_snapshots_keeps_its_vote_and_needs_no_majority() {
     let (commands, members) = (group.commands(3), group.at(3).status().members_version);
     group.stop(2);
     group.stop(3);
-    group.snapshots(3).iter().for_each(|it| flip_a_bit(it));
+    group.snapshots(3).iter().for_each(|path| flip_a_bit(path));
     group.start(1);
     group.start(3);
     assert_eq!(group.commands(3), commands);
@@ -418,7 +418,7 @@ fn a_state_that_ends_before_the_log_is_refused_and_damaged_data_stays() {
     group.stop(2);
     group.stop(3);
     let snapshots = group.snapshots(3);
-    snapshots.iter().for_each(|it| flip_a_bit(it));
+    snapshots.iter().for_each(|path| flip_a_bit(path));
     group.start(1);
 
     let healing = group.healing(3).state(&state);
@@ -439,7 +439,7 @@ fn a_state_that_ends_before_the_log_is_refused_and_damaged_data_stays() {
 
 #[test]
 fn a_rotten_snapshot_is_found_while_the_member_runs() {
-    let often = |it: &mut HealingOptions| it.scrub_interval = Duration::from_millis(50);
+    let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
     let group = Group::with("heal-rotten-snapshot", 3, often);
     group.compact(3);
     let members = group.at(3).status().members_version;
@@ -463,7 +463,7 @@ fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
     let mut group = Group::new("heal-other-history");
     let copy = |from: PathBuf, to: PathBuf| {
         let copied = Command::new("cp").arg("-a").args([from, to]).status();
-        assert!(copied.is_ok_and(|it| it.success()));
+        assert!(copied.is_ok_and(|status| status.success()));
     };
     (1..=3).for_each(|id| group.stop(id));
     for id in [1, 2] {
@@ -486,7 +486,7 @@ fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
     (0..60).for_each(|_| group.propose(1, "of the other history"));
     group.commands(2);
 
-    group.snapshots(3).iter().for_each(|it| flip_a_bit(it));
+    group.snapshots(3).iter().for_each(|path| flip_a_bit(path));
     let started = group.try_to_start(3).map(drop);
     assert!(
         matches!(started, Err(StartError::Damaged(_))),
@@ -526,7 +526,7 @@ fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
 fn zero_from_first_command(path: &Path) {
     let mut bytes = fs::read(path).expect("reads");
     let mut windows = bytes.windows(FIRST.len());
-    let at = windows.position(|it| it == FIRST.as_bytes());
+    let at = windows.position(|window| window == FIRST.as_bytes());
     bytes[at.expect("it has the command")..].fill(0);
     fs::write(path, bytes).expect("writes");
 }

@@ -95,7 +95,7 @@ impl Host {
         let machine = Faulty(Counter::open(&self.disk), self.fault.clone());
         let builder = builder.timing(timing()).storage(self.log.clone());
         builder
-            .options(|it| it.timeout = BOUND)
+            .options(|options| options.timeout = BOUND)
             .start_any(common::prepared(machine))
             .unwrap()
     }
@@ -110,8 +110,8 @@ impl Host {
     fn start_member(&self, id: u64, network: &MemoryCluster) -> Replica<Faulty> {
         let builder = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
         let builder = builder
-            .options(|it| it.retained_entries = Some(10))
-            .options(|it| it.cache_bytes = 1 << 20);
+            .options(|options| options.retained_entries = Some(10))
+            .options(|options| options.cache_bytes = 1 << 20);
         self.start(builder.cluster(network.link(id)))
     }
 }
@@ -133,7 +133,7 @@ fn failed_command_is_retried_without_repeating_others() {
     let (host, dir) = (Host::default(), Dir::new("retry-apply"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::Other);
-    let commands = ["first", "write"].map(|it| replica.propose(it.into()));
+    let commands = ["first", "write"].map(|command| replica.propose(command.into()));
     assert_eq!(paused(&replica).kind, ErrorKind::Other);
     assert_eq!(
         outcome(replica.propose("more".into())),
@@ -212,7 +212,7 @@ fn paused_leader_transfers_leadership() {
     assert_eq!(outcome(other.propose("write".into())), Ok(1));
     paused(&replicas[old]);
     until("a new leader", || {
-        other.status().leader.filter(|it| *it != leader)
+        other.status().leader.filter(|id| *id != leader)
     });
     assert_eq!(outcome(other.propose("write".into())), Ok(2));
 
@@ -232,7 +232,7 @@ fn snapshot_is_restored_once_there_is_space() {
     let is_compacted = |host: &Host| host.log.reader().entries(1, 1, 1).is_err();
     let total = until("compacted logs", || {
         let commands: Vec<_> = (0..1_000).map(|_| first.propose("write".into())).collect();
-        let total = commands.into_iter().map(|it| outcome(it).unwrap()).max();
+        let total = commands.into_iter().map(|pending| outcome(pending).unwrap()).max();
         total.filter(|_| hosts[..2].iter().all(is_compacted))
     });
     hosts[2]

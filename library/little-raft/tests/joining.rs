@@ -27,7 +27,7 @@ fn join(id: u64, address: &str, at: &str, dir: &Dir) -> Result<Replica<Journal>,
 
 fn address_of(id: u64, by: &Replica<Journal>) -> Option<String> {
     let status = by.status();
-    let member = status.members.iter().find(|it| it.id == ReplicaId(id));
+    let member = status.members.iter().find(|member| member.id == ReplicaId(id));
     member.map(|member| member.address.clone())
 }
 
@@ -57,7 +57,7 @@ fn a_replica_joins_by_the_address_of_any_member() {
     let newcomer = join(4, &fourth, asked, &dir).expect("it joins");
     until("it votes", || {
         let status = newcomer.status();
-        let votes = status.members.iter().filter(|it| it.role.is_some()).count() == 4;
+        let votes = status.members.iter().filter(|member| member.role.is_some()).count() == 4;
         votes.then_some(())
     });
     outcome(newcomer.propose("y".into())).expect("it proposes");
@@ -81,7 +81,7 @@ fn a_member_that_was_added_first_takes_its_place() {
     let version_when_bound = |replica: &Replica<Journal>| {
         until("its directory is bound", || {
             let status = replica.status();
-            let own = status.members.iter().find(|it| it.id == replica.id())?;
+            let own = status.members.iter().find(|member| member.id == replica.id())?;
             own.directory_id.map(|_| status.members_version)
         })
     };

@@ -60,7 +60,7 @@ fn a_kept_data_directory_is_read() {
     write_files(include_str!("kept/directory.txt"), &dir.0);
     let replica = Replica::<Journal>::builder(1)
         .members([(1, "one:7001")])
-        .bootstrap(|it| it.token = "kept".into())
+        .bootstrap(|bootstrap| bootstrap.token = "kept".into())
         .data_dir(&dir.0)
         .cluster(MemoryCluster::new().link(1))
         .start(Journal::default)
@@ -73,7 +73,7 @@ fn a_kept_data_directory_is_read() {
     let status = replica.status();
     let members = status.members.iter();
     let members: Vec<_> = members
-        .map(|it| (it.id, it.address.as_str(), it.role, it.priority))
+        .map(|member| (member.id, member.address.as_str(), member.role, member.priority))
         .collect();
     let expected = [
         (ReplicaId(1), "one:7001", Some(Role::Voter), 3),

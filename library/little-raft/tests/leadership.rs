@@ -21,7 +21,7 @@ fn leadership_waits_until_earlier_terms_are_applied() {
     until("it hangs", || is_stuck.load(Ordering::SeqCst).then_some(()));
 
     let leadership = group.at(new).leadership();
-    let elected = group.at(new).status_when(|it| it.state == State::Leader);
+    let elected = group.at(new).status_when(|status| status.state == State::Leader);
     let elect = || {
         _ = outcome(
             group
@@ -40,7 +40,7 @@ fn leadership_waits_until_earlier_terms_are_applied() {
         elect();
         leadership.is_ready().then_some(())
     });
-    let seen = outcome(group.at(new).read_stale(|it| it.commands.len()));
+    let seen = outcome(group.at(new).read_stale(|journal| journal.commands.len()));
     assert_eq!(seen.expect("it runs").value, 1);
 }
 
@@ -69,7 +69,7 @@ fn deposed_leader_is_notified_and_fenced() {
         let term = leadership.term();
         group
             .at(old)
-            .status_when(move |it| it.term > term && it.leader.is_some())
+            .status_when(move |status| status.term > term && status.leader.is_some())
     };
     outcome(knows_successor).expect("it runs");
 

@@ -24,7 +24,7 @@ fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal>
 fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = Replica::builder(id)
         .members(members.to_vec())
-        .bootstrap(|it| it.wait_to_be_added = true);
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
     builder.start(Journal::default).expect("it starts")
 }
@@ -42,7 +42,7 @@ fn voters(replica: &Replica<Journal>) -> Vec<u64> {
 
 fn leader(group: &[&Replica<Journal>]) -> ReplicaId {
     until("a leader", || {
-        group.iter().find_map(|it| it.status().leader)
+        group.iter().find_map(|replica| replica.status().leader)
     })
 }
 
@@ -96,7 +96,7 @@ fn a_group_is_rolled_to_new_replicas_under_load() {
         assert!(
             acknowledged
                 .iter()
-                .all(|it| there.binary_search(it).is_ok())
+                .all(|command| there.binary_search(command).is_ok())
         );
         there.dedup();
         assert_eq!(there.len(), count, "applied twice");
@@ -145,7 +145,7 @@ fn a_leader_that_removes_itself_hands_over_and_stops() {
     // A proposal that is forwarded to the old leader while it stops has no known outcome.
     until("it follows another", || {
         let followed = group.at(other).status().leader;
-        followed.filter(|it| it.0 != leader)
+        followed.filter(|id| id.0 != leader)
     });
     outcome(group.at(other).propose("on".into())).expect("the others go on");
 }
@@ -157,7 +157,7 @@ fn what_cant_be_changed_is_refused_with_the_reason() {
     outcome(group.at(leader).propose("x".into())).expect("it leads");
     let version = until("the data directories are bound", || {
         let status = group.at(follower).status();
-        let bound = status.members.iter().all(|it| it.directory_id.is_some());
+        let bound = status.members.iter().all(|member| member.directory_id.is_some());
         bound.then_some(status.members_version)
     });
     let soon = || MemberChange::new().within(Duration::from_secs(5));

@@ -52,7 +52,7 @@ fn the_group_goes_on_without_its_leader_and_takes_it_back() {
 #[test]
 fn a_proposal_waits_for_a_leader_or_its_deadline() {
     let mut group = Group::with(3, |builder| {
-        builder.options(|it| it.timeout = std::time::Duration::from_millis(300))
+        builder.options(|options| options.timeout = std::time::Duration::from_millis(300))
     });
     let leader = group.leader();
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
@@ -77,7 +77,7 @@ fn a_proposal_waits_for_a_leader_or_its_deadline() {
 #[test]
 fn a_straggler_catches_up_by_a_snapshot() {
     let quick =
-        |builder: little_raft::Builder<Journal>| builder.options(|it| it.snapshot_entries = 50);
+        |builder: little_raft::Builder<Journal>| builder.options(|options| options.snapshot_entries = 50);
     let mut group = Group::with(3, quick);
     let straggler = group.follower();
     group.kill(straggler);
@@ -106,7 +106,7 @@ fn a_straggler_catches_up_by_a_snapshot() {
 
 #[test]
 fn all_start_again_on_what_they_remember() {
-    let mut group = Group::with(3, |builder| builder.options(|it| it.snapshot_entries = 30));
+    let mut group = Group::with(3, |builder| builder.options(|options| options.snapshot_entries = 30));
     let leader = group.leader();
     for i in 0..100 {
         assert_eq!(
@@ -132,7 +132,7 @@ fn leadership_is_handed_over_and_watched() {
     let leader = group.leader();
     let mut seen = 0;
     let mut next = || {
-        let status = outcome(group.at(leader).status_when(move |it| it.revision > seen));
+        let status = outcome(group.at(leader).status_when(move |status| status.revision > seen));
         status.inspect(|status| seen = status.revision)
     };
     let first = next().expect("it runs");
@@ -228,8 +228,8 @@ fn timing_changes_while_it_runs() {
 fn a_snapshot_takes_the_time_it_is_given() {
     let slowly = |builder: Builder<Journal>| {
         builder
-            .options(|it| it.snapshot_entries = 20)
-            .options(|it| it.snapshot_rate = Some(500_000))
+            .options(|options| options.snapshot_entries = 20)
+            .options(|options| options.snapshot_rate = Some(500_000))
     };
     let mut group = Group::with(3, slowly);
     let straggler = group.follower();
@@ -247,7 +247,7 @@ fn a_snapshot_takes_the_time_it_is_given() {
     let begun = Instant::now();
     group.start_with(straggler, Journal::default(), slowly);
     until("it has caught up", || {
-        let restored = outcome(group.at(straggler).read_stale(|it| it.commands.len())).ok()?;
+        let restored = outcome(group.at(straggler).read_stale(|journal| journal.commands.len())).ok()?;
         (restored.value >= count).then_some(())
     });
     let (took, least) = (begun.elapsed(), Duration::from_millis(400));

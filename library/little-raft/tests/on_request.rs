@@ -35,7 +35,7 @@ fn a_command_is_proposed_until_its_outcome_is_known() {
         let proposed: Vec<_> = proposed.collect();
         group.hub.isolate(leader);
         // Those at the cut off replica go on once it is back.
-        let elected = move |status: &Status| status.leader.is_some_and(|it| it.0 != leader);
+        let elected = move |status: &Status| status.leader.is_some_and(|id| id.0 != leader);
         let other = group.at(1 + leader % 3);
         outcome(other.status_when(elected)).expect("the others go on");
         group.hub.heal();
@@ -61,7 +61,7 @@ fn a_command_without_a_leader_is_given_up_in_time() {
     let status = outcome(
         group
             .at(leader)
-            .status_when(move |it| it.applied >= first.index),
+            .status_when(move |status| status.applied >= first.index),
     );
     assert!(status.is_ok());
     group.hub.isolate(leader);
@@ -187,7 +187,7 @@ fn a_state_machine_is_woken_at_its_time_on_all_replicas_alike() {
     let rung_there: Vec<_> = others.map(|at| rung(at, 3)).collect();
     hub.heal();
     let all = rung(leader as usize - 1, 3);
-    assert!(rung_there.iter().all(|it| *it == all) && all[0] == first[0]);
+    assert!(rung_there.iter().all(|times| *times == all) && all[0] == first[0]);
     for ((at, rang), set) in all.into_iter().zip(set) {
         assert!(at == set && rang >= at, "{at} rang at {rang}");
     }

@@ -137,12 +137,12 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
         let proposal = replica.propose(Bytes::new());
         let outcome = proposal.wait_timeout(Duration::from_millis(50)).ok();
         outcome
-            .filter(|it| *it == Err(ProposeError::Busy))
+            .filter(|result| *result == Err(ProposeError::Busy))
             .map(drop)
     });
 
     let stopped = replica.stop();
-    outcome(replica.status_when(|it| it.stopped.is_some())).expect("it stops");
+    outcome(replica.status_when(|status| status.stopped.is_some())).expect("it stops");
     let before = machine.applied.load(SeqCst);
     assert_eq!(outcome(stopped), Ok(()));
     // The state machine's own time is measured, which a loaded host does not inflate.
@@ -187,7 +187,7 @@ fn hung_leader_transfers_leadership_and_reports_why() {
         text.contains("state machine has made no progress"),
         "{text}"
     );
-    let has_other_leader = replicas[0].status_when(|it| it.leader.is_some_and(|id| id != it.id));
+    let has_other_leader = replicas[0].status_when(|status| status.leader.is_some_and(|id| id != status.id));
     outcome(has_other_leader).expect("it is running");
     machines[0].is_hung.store(false, SeqCst);
     stop(replicas);
@@ -214,7 +214,7 @@ fn stop_cancels_sending_a_snapshot() {
     let replicas = [1, 2, 3].map(|id| {
         let machine = machine.clone();
         builder(&hub, id, 3)
-            .options(|it| (it.snapshot_entries, it.retained_entries) = (1, Some(0)))
+            .options(|options| (options.snapshot_entries, options.retained_entries) = (1, Some(0)))
             .start_any(move || Streaming(machine.clone(), Default::default()))
             .expect("it starts")
     });
@@ -228,9 +228,9 @@ fn stop_cancels_sending_a_snapshot() {
     let last = replicas[2].status().last;
     until("the other logs are compacted", || {
         propose();
-        let is_compacted = |it: &Replica<_>| {
+        let is_compacted = |replica: &Replica<_>| {
             matches!(
-                outcome(it.export_entries(last + 10, 1)),
+                outcome(replica.export_entries(last + 10, 1)),
                 Err(ReadError::Compacted { .. })
             )
         };
@@ -247,7 +247,7 @@ fn stop_cancels_sending_a_snapshot() {
 #[test]
 fn concurrent_waiters_receive_the_final_status() {
     let replica = single(&Slow::default());
-    let first = replica.status_when(|it| it.stopped.is_some());
+    let first = replica.status_when(|status| status.stopped.is_some());
     let ((entered, has_entered), (resume, may_resume)) = (mpsc::channel(), mpsc::channel::<()>());
     let other = replica.clone();
     let second = thread::spawn(move || {

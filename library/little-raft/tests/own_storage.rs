@@ -68,29 +68,29 @@ fn a_storage_that_contradicts_itself_is_refused_and_the_part_is_named() {
     }
     stop([replica]);
     let cases: [(&str, fn(&mut Opened)); 11] = [
-        ("identity.replica", |it| it.identity.replica = 2.into()),
-        ("identity.directory_id", |it| it.identity.directory_id = 0),
-        ("identity.boot", |it| it.identity.boot = 0),
-        ("restored.base.membership", |it| {
-            it.restored.base.position = Position::new(2, 1);
+        ("identity.replica", |opened| opened.identity.replica = 2.into()),
+        ("identity.directory_id", |opened| opened.identity.directory_id = 0),
+        ("identity.boot", |opened| opened.identity.boot = 0),
+        ("restored.base.membership", |opened| {
+            opened.restored.base.position = Position::new(2, 1);
         }),
-        ("restored.terms", |it| {
-            it.restored.last = 5;
-            it.restored.tail.clear();
+        ("restored.terms", |opened| {
+            opened.restored.last = 5;
+            opened.restored.tail.clear();
         }),
-        ("restored.terms", |it| {
-            it.restored.terms = vec![Position::new(3, 1)];
+        ("restored.terms", |opened| {
+            opened.restored.terms = vec![Position::new(3, 1)];
         }),
-        ("restored.tail", |it| _ = it.restored.tail.remove(2)),
-        ("restored.tail", |it| it.restored.last = 4),
-        ("restored.memberships", |it| {
-            it.restored.memberships = it.restored.tail[..1].to_vec();
+        ("restored.tail", |opened| _ = opened.restored.tail.remove(2)),
+        ("restored.tail", |opened| opened.restored.last = 4),
+        ("restored.memberships", |opened| {
+            opened.restored.memberships = opened.restored.tail[..1].to_vec();
         }),
-        ("restored.hard_state.term", |it| {
-            it.restored.hard_state.term = 0;
+        ("restored.hard_state.term", |opened| {
+            opened.restored.hard_state.term = 0;
         }),
-        ("restored.hard_state.committed", |it| {
-            it.restored.hard_state.committed = 1_000;
+        ("restored.hard_state.committed", |opened| {
+            opened.restored.hard_state.committed = 1_000;
         }),
     ];
     for (wrong, change) in cases {

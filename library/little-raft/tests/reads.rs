@@ -30,7 +30,7 @@ fn p39_a_read_waits_until_its_own_replica_has_applied() {
     group.start_with(slow, machine, |builder| builder);
     let has_all = || {
         let (status, leaders) = (group.at(slow).status(), group.at(leader).status());
-        let bound = status.members.iter().all(|it| it.directory_id.is_some());
+        let bound = status.members.iter().all(|member| member.directory_id.is_some());
         (bound && status.applied == leaders.last).then_some(())
     };
     until("the leader's own entries are applied", has_all);
@@ -48,7 +48,7 @@ fn p39_a_read_waits_until_its_own_replica_has_applied() {
 #[test]
 fn a_token_reads_what_was_written_on_any_replica() {
     let soon =
-        |builder: Builder<Journal>| builder.options(|it| it.timeout = Duration::from_secs(1));
+        |builder: Builder<Journal>| builder.options(|options| options.timeout = Duration::from_secs(1));
     let group = Group::with(3, soon);
     let (leader, follower) = (group.leader(), group.follower());
     for number in 1..=50 {
@@ -56,7 +56,7 @@ fn a_token_reads_what_was_written_on_any_replica() {
         let token = group.at(leader).status().applied;
         let read = group
             .at(follower)
-            .read_at_least(token, |it| it.commands.len());
+            .read_at_least(token, |journal| journal.commands.len());
         assert_eq!(outcome(read), Ok(number));
     }
     let index = group.at(leader).status().last + 1_000;
@@ -103,7 +103,7 @@ fn a_read_by_token_waits_for_no_heartbeat() {
         let token = group.at(leader).status().applied;
         let read = group
             .at(follower)
-            .read_at_least(token, |it| it.commands.len());
+            .read_at_least(token, |journal| journal.commands.len());
         assert_eq!(outcome(read), Ok(number));
     }
 }
@@ -115,14 +115,14 @@ fn a_stale_read_says_how_stale_it_may_be() {
     outcome(group.at(leader).propose("x".into())).expect("it is applied");
     let token = group.at(leader).status().applied;
     outcome(group.at(follower).read_at_least(token, |_| ())).expect("it is applied there");
-    let stale = || outcome(group.at(follower).read_stale(|it| it.commands.len()));
+    let stale = || outcome(group.at(follower).read_stale(|journal| journal.commands.len()));
     let fresh = stale().expect("it is read");
     assert_eq!(fresh.value, 1);
     assert!(fresh.applied >= token);
     let others = [1, 2, 3].into_iter().filter(|id| *id != follower);
     others.for_each(|id| group.kill(id));
     let alone = until("it is out of contact", || {
-        let read = outcome(group.at(follower).read_stale(|it| it.commands.len()));
+        let read = outcome(group.at(follower).read_stale(|journal| journal.commands.len()));
         let read = read.expect("it is read without anybody");
         (read.out_of_contact > Duration::from_millis(300)).then_some(read)
     });
@@ -144,14 +144,14 @@ fn a_leader_reads_on_the_word_of_the_others() {
     let leases = |builder: Builder<Journal>| {
         let builder = builder
             .timing(slow)
-            .options(|it| (it.lease_duration, it.clock_drift) = (Some(longest), drift));
-        builder.options(|it| it.timeout = Duration::from_secs(20))
+            .options(|options| (options.lease_duration, options.clock_drift) = (Some(longest), drift));
+        builder.options(|options| options.timeout = Duration::from_secs(20))
     };
     let mut group = Group::with(3, leases);
     let leader = until("a leader", || {
         let mut running = group.running();
-        let leader = running.find(|it| it.status().state == little_raft::status::State::Leader);
-        leader.map(|it| it.id().0)
+        let leader = running.find(|replica| replica.status().state == little_raft::status::State::Leader);
+        leader.map(|replica| replica.id().0)
     });
     outcome(group.at(leader).propose("x".into())).expect("it is applied");
     until("all have promised", || {
@@ -162,7 +162,7 @@ fn a_leader_reads_on_the_word_of_the_others() {
     let others = [1, 2, 3].into_iter().filter(|id| *id != leader);
     others.for_each(|id| group.kill(id));
     let begun = Instant::now();
-    let read = outcome(group.at(leader).read(|it| it.commands.len()));
+    let read = outcome(group.at(leader).read(|journal| journal.commands.len()));
     assert_eq!(read, Ok(1), "after {:?}", begun.elapsed());
     assert!(begun.elapsed() < Duration::from_secs(1), "nobody was asked");
 }
@@ -175,11 +175,11 @@ fn a_read_behind_a_command_that_hangs_ends_in_time() {
     let mut group = Group::new(1);
     group.kill(1);
     let soon =
-        |builder: Builder<Journal>| builder.options(|it| it.timeout = Duration::from_millis(500));
+        |builder: Builder<Journal>| builder.options(|options| options.timeout = Duration::from_millis(500));
     group.start_with(1, machine, soon);
     let stuck = group.at(1).propose("stuck".into());
     until("it hangs", || is_stuck.load(Ordering::SeqCst).then_some(()));
-    let read = outcome(group.at(1).read(|it| it.commands.len()));
+    let read = outcome(group.at(1).read(|journal| journal.commands.len()));
     assert_eq!(read, Err(ReadError::MachineBusy));
     assert_eq!(
         outcome(stuck),
@@ -230,19 +230,19 @@ fn p40_a_read_behind_entries_that_never_come_ends_in_time() {
         let builder = group
             .builder(id)
             .cluster(cluster)
-            .options(|it| it.timeout = soon);
+            .options(|options| options.timeout = soon);
         let replica = builder.start(Journal::default).expect("it starts");
         group.replicas[id as usize - 1] = Some(replica);
     }
     let (leader, follower) = (group.leader(), group.follower());
     starved.store(follower, Ordering::SeqCst);
     outcome(group.at(leader).propose("x".into())).expect("a majority has it");
-    let read = outcome(group.at(follower).read(|it| it.commands.len()));
+    let read = outcome(group.at(follower).read(|journal| journal.commands.len()));
     assert!(
         matches!(read, Err(ReadError::NotReached { .. })),
         "{read:?}"
     );
     starved.store(0, Ordering::SeqCst);
-    let read = outcome(group.at(follower).read(|it| it.commands.len()));
+    let read = outcome(group.at(follower).read(|journal| journal.commands.len()));
     assert_eq!(read, Ok(1));
 }

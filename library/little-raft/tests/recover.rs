@@ -30,7 +30,7 @@ fn bootstrap<M: RawStateMachine>(id: u64, members: &Members, at: &Dir, machine: 
     let builder = Replica::builder(id).members(members.to_vec());
     let builder = builder
         .data_dir(dir(at, id))
-        .options(|it| (it.snapshot_entries, it.retained_entries) = (20, Some(20)));
+        .options(|options| (options.snapshot_entries, options.retained_entries) = (20, Some(20)));
     builder
         .timing(timing())
         .start_any(common::prepared(machine))
@@ -172,7 +172,7 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
         }
         let builder = Replica::<Journal>::builder(id)
             .members(known.clone())
-            .bootstrap(|it| it.wait_to_be_added = true);
+            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
         let builder = builder.data_dir(dir(&at, id)).timing(timing());
         joined.push(builder.start(Journal::default).expect("it starts"));
         let address = everybody[id as usize - 1].1.clone();
@@ -191,7 +191,7 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     let first = journal(1, old, &at);
     let builder = Replica::<Journal>::builder(4)
         .members(known)
-        .bootstrap(|it| it.wait_to_be_added = true);
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
     let fourth = builder.start(Journal::default).expect("it starts");
     assert_eq!(commands(&fourth), acknowledged);
@@ -207,7 +207,7 @@ fn what_was_not_committed_yet_counts() {
     let mut group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
     outcome(group[0].propose("sure".into())).expect("it is acknowledged");
     let leader = until("a leader", || {
-        let is_leader = |it: &Replica<Journal>| it.status().state == State::Leader;
+        let is_leader = |replica: &Replica<Journal>| replica.status().state == State::Leader;
         group.iter().position(is_leader)
     });
     let leader = group.swap_remove(leader);
@@ -378,10 +378,10 @@ fn what_cant_be_recovered_is_named_with_the_reason() {
 
     let builder = Replica::<Journal>::builder(2)
         .members(everybody[..2].to_vec())
-        .bootstrap(|it| it.wait_to_be_added = true);
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder
         .data_dir(dir(&at, 2))
-        .bootstrap(|it| it.cluster_id = Some(77));
+        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(77));
     stop([builder.start(Journal::default).expect("it starts")]);
     let said = refusal(&dir(&at, 2));
     assert!(said.contains("is no member of its group"), "{said}");

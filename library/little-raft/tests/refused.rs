@@ -23,7 +23,7 @@ fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
 
 /// Starts a replica whose status and errors say that another refuses it, for a reason with this text.
 fn start_refused(id: u64, members: &[(u64, String)], dir: &Path, text: &str) -> Replica<Journal> {
-    let builder = builder(id, members, dir).options(|it| it.timeout = Duration::from_millis(300));
+    let builder = builder(id, members, dir).options(|options| options.timeout = Duration::from_millis(300));
     let replica = builder.start(Journal::default).expect("it starts");
     let refused = until("it is refused", || replica.status().refused);
     assert_ne!(refused.by, replica.id(), "{refused}");
@@ -47,7 +47,7 @@ fn who_is_refused_says_by_whom_and_why() {
         let members = first.status().members;
         members
             .iter()
-            .all(|it| it.directory_id.is_some())
+            .all(|member| member.directory_id.is_some())
             .then_some(())
     });
     assert_eq!(third.status().refused, None);

@@ -103,7 +103,7 @@ fn first(hub: &MemoryCluster) -> Replica<Counter> {
 fn await_vote<M: RawStateMachine>(replica: &Replica<M>) {
     let voter = replica.status_when(|status| {
         let mut members = status.members.iter();
-        members.any(|it| it.id == status.id && it.role == Some(Role::Voter))
+        members.any(|member| member.id == status.id && member.role == Some(Role::Voter))
     });
     outcome(voter).expect("it becomes a voter");
 }
@@ -126,7 +126,7 @@ fn replica_and_witness_join_over_a_custom_transport() {
     let members = third.status().members;
     let members: Vec<_> = members
         .iter()
-        .map(|it| (it.address.as_str(), it.witness))
+        .map(|member| (member.address.as_str(), member.witness))
         .collect();
     assert_eq!(members, [("one", false), ("two", true), ("three", false)]);
 }
@@ -150,7 +150,7 @@ fn join_skips_a_dead_address_and_waits_for_a_late_one() {
 fn join_fails_after_its_timeout() {
     let (_bound, hub) = (Bound::new(), MemoryCluster::new());
     let second = builder(2, &hub).join(["dead", "gone"]).address("two");
-    let second = second.bootstrap(|it| it.join_timeout = Duration::from_millis(50));
+    let second = second.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::from_millis(50));
     let error = second.start(Counter::default).expect_err("no member is up");
     let names_both = |text: &str| text.contains("dead: ") && text.contains("gone: ");
     assert!(
@@ -165,7 +165,7 @@ fn definite_rejection_ends_a_join() {
     let _first = first(&hub);
     let second = |address| {
         let builder = builder(2, &hub).join(["one"]).address(address);
-        builder.bootstrap(|it| it.join_timeout = Duration::MAX)
+        builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::MAX)
     };
     let error = second("one")
         .start(Counter::default)
@@ -220,11 +220,11 @@ fn waiting_replica_does_not_request_to_be_added() {
     let (_bound, hub) = (Bound::new(), MemoryCluster::new());
     let first = first(&hub);
     let second = builder(2, &hub).join(["one"]).address("two");
-    let second = second.bootstrap(|it| it.wait_to_be_added = true);
+    let second = second.bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let second = second.start(Counter::default).expect("it starts");
     assert_eq!(second.status().cluster_id, first.status().cluster_id);
     let client = Client::<Witness>::with_cluster(["one"], hub.link(0));
-    assert_eq!(outcome(client.members()).map(|it| it.members.len()), Ok(1));
+    assert_eq!(outcome(client.members()).map(|membership| membership.members.len()), Ok(1));
     let members = outcome(client.change_members(MemberChange::new().add(2, "two")));
     assert!(members.expect("it is added").is_voter(second.id()));
 }
@@ -237,7 +237,7 @@ async fn client_does_not_block_an_executor() {
     let proposals: Vec<_> = (0..100)
         .map(|_| client.clone().propose(Command::Add(1)))
         .collect();
-    assert!(!proposals.iter().any(|it| it.is_ready()));
+    assert!(!proposals.iter().any(|pending| pending.is_ready()));
     let builder = builder(1, &hub).members([(1, "one")]);
     let _first = builder.start(Counter::default).expect("it starts");
     let mut totals = Vec::new();
@@ -323,7 +323,7 @@ fn lost_state_is_fetched_over_a_custom_transport() {
     let third = start(3);
     assert!(third.status().repair.is_some());
     let commands =
-        |it: &Replica<Journal>| until("a read", || outcome(it.read(|it| it.commands.clone())).ok());
+        |replica: &Replica<Journal>| until("a read", || outcome(replica.read(|journal| journal.commands.clone())).ok());
     assert_eq!(commands(&third), commands(&first));
     stop([first, second, third]);
 }
@@ -345,17 +345,17 @@ fn conformance_check_covers_requests() {
         Ok(())
     );
     let echoes = check(|_, _, request, _| Ok(request));
-    assert!(echoes.is_err_and(|it| it.contains("returns the bytes")));
+    assert!(echoes.is_err_and(|promise| promise.contains("returns the bytes")));
     let duplicates = check(|link, to, request, time| {
         link.request(to, request.clone(), time)?;
         link.request(to, request, time)
     });
-    assert!(duplicates.is_err_and(|it| it.contains("at most once")));
+    assert!(duplicates.is_err_and(|promise| promise.contains("at most once")));
     let denies_delivery = check(|link, to, request, time| {
         link.request(to, request, time)?;
         Err(ErrorKind::ConnectionRefused.into())
     });
-    assert!(denies_delivery.is_err_and(|it| it.contains("not delivered")));
+    assert!(denies_delivery.is_err_and(|promise| promise.contains("not delivered")));
 }
 
 /// The old replica would decode the command without the new field.
@@ -402,7 +402,7 @@ fn client_command_that_needs_a_newer_version_is_rejected() {
         "{rejected:?}"
     );
     assert_eq!(add(1, false), Ok(()));
-    assert_eq!(outcome(replica.read(|it| it.0)), Ok(1));
+    assert_eq!(outcome(replica.read(|state| state.0)), Ok(1));
 }
 
 /// Decoding and encoding a hash map changes its order, and with it the checksum of the command.
@@ -433,7 +433,7 @@ fn client_retry_of_a_hash_map_is_recognized() {
     });
     let client = Client::<Maps>::with_cluster(["one"], lossy);
     assert_eq!(
-        outcome(client.propose((0..99).map(|it| (it, it)).collect())),
+        outcome(client.propose((0..99).map(|key| (key, key)).collect())),
         Ok(1)
     );
 }

@@ -43,7 +43,7 @@ fn restore(id: u64, members: &[(u64, String)], state: &str, at: &Dir) -> (Disk, 
 fn start(id: u64, members: &[(u64, String)], at: &Dir, disk: &Disk) -> Replica<Counter> {
     let builder = Replica::builder(id).members(members.to_vec());
     let builder = builder
-        .bootstrap(|it| it.token = TOKEN.into())
+        .bootstrap(|bootstrap| bootstrap.token = TOKEN.into())
         .data_dir(dir(at, id));
     let machine = Counter::open(disk);
     builder
@@ -81,13 +81,13 @@ fn p59_a_restored_group_begins_with_the_state_and_so_does_who_joins() {
         "the first command, and this"
     );
     group.push(start(3));
-    assert!(group.iter().all(|it| count(it) == STATE + 2));
+    assert!(group.iter().all(|replica| count(replica) == STATE + 2));
     assert_eq!(group[2].status().cluster_id, restored[0].1);
 
     // The log starts after the restored state, so a new member must receive a snapshot.
     let builder = Replica::<Counter>::builder(4)
         .members(everybody.clone())
-        .bootstrap(|it| it.wait_to_be_added = true);
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
     let disk = Disk::default();
     let fourth = builder
@@ -111,7 +111,7 @@ fn p59_members_that_were_not_restored_from_the_same_are_refused() {
     let everybody = members(3);
     let builder = Replica::builder(1).members(everybody.clone());
     let builder = builder
-        .bootstrap(|it| it.token = TOKEN.into())
+        .bootstrap(|bootstrap| bootstrap.token = TOKEN.into())
         .data_dir(dir(&at, 1));
     let old = builder.timing(timing());
     let old = old
@@ -126,11 +126,11 @@ fn p59_members_that_were_not_restored_from_the_same_are_refused() {
     let group = [&old, &second, &third];
     // The replicas agree on the membership, but no leader is elected.
     let patience = ProposeOptions::new().within(10 * timing().election);
-    let waiting = group.map(|it| it.propose_with("+1".into(), patience));
+    let waiting = group.map(|replica| replica.propose_with("+1".into(), patience));
     for ended in waiting.map(outcome) {
         assert!(matches!(ended, Err(ProposeError::Refused(_))), "{ended:?}");
     }
-    assert!(group.iter().all(|it| it.status().leader.is_none()));
+    assert!(group.iter().all(|replica| replica.status().leader.is_none()));
 }
 
 #[test]

@@ -137,7 +137,7 @@ fn failed_snapshot_keeps_the_log() {
     for (defect, expected) in DEFECTS {
         let storage = MemoryStorage::new();
         let start = || {
-            let builder = builder(&storage).options(|it| it.retained_entries = Some(0));
+            let builder = builder(&storage).options(|options| options.retained_entries = Some(0));
             builder.start(Fragile::<true>::default).unwrap()
         };
         let replica = start();

@@ -61,7 +61,7 @@ fn p56_a_retry_anywhere_is_answered_as_the_first_attempt_was() {
 #[test]
 fn p56_sessions_are_in_the_snapshot_that_a_straggler_gets() {
     let quick =
-        |builder: little_raft::Builder<Journal>| builder.options(|it| it.snapshot_entries = 20);
+        |builder: little_raft::Builder<Journal>| builder.options(|options| options.snapshot_entries = 20);
     let mut group = Group::with(3, quick);
     let (leader, follower) = (group.leader(), group.follower());
     group.kill(follower);
@@ -90,7 +90,7 @@ fn p56_sessions_are_in_the_snapshot_that_a_straggler_gets() {
 #[test]
 fn p56_a_restart_from_snapshot_and_log_forgets_no_session() {
     let quick =
-        |builder: little_raft::Builder<Journal>| builder.options(|it| it.snapshot_entries = 10);
+        |builder: little_raft::Builder<Journal>| builder.options(|options| options.snapshot_entries = 10);
     let mut group = Group::with(1, quick);
     group.leader();
     let mut session = session(group.at(1));

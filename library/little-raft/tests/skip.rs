@@ -46,7 +46,7 @@ impl Group {
         Replica::builder(id)
             .members((1..=self.count).map(|id| (id, format!("place {id}"))))
             .timing(timing())
-            .options(|it| it.timeout = BOUND)
+            .options(|options| options.timeout = BOUND)
             .data_dir(self.dir(id))
             .cluster(self.hub.link(id))
     }
@@ -94,7 +94,7 @@ impl Group {
         });
         replicas
             .iter()
-            .for_each(|it| assert_eq!(Some(failure(it)), entries[0]));
+            .for_each(|replica| assert_eq!(Some(failure(replica)), entries[0]));
         entries[0].expect("all have failed")
     }
 
@@ -121,7 +121,7 @@ fn failure<M: RawStateMachine>(replica: &Replica<M>) -> EntryId {
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
     until("a read", || {
-        outcome(replica.read(|it| it.commands.clone())).ok()
+        outcome(replica.read(|journal| journal.commands.clone())).ok()
     })
 }
 
@@ -150,9 +150,9 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
     let four = group
         .builder(4)
         .members(members)
-        .bootstrap(|it| it.wait_to_be_added = true);
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let four = four
-        .bootstrap(|it| it.cluster_id = Some(one.status().cluster_id))
+        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(one.status().cluster_id))
         .start(Journal::default);
     let four = four.expect("it starts");
     outcome(one.change_members(MemberChange::new().add(4, "place 4"))).expect("it is added");
@@ -335,11 +335,11 @@ fn skipped_command_leaves_no_partial_effect() {
     let joins = group
         .builder(2)
         .members([(1, "place 1"), (2, "place 2")])
-        .bootstrap(|it| it.wait_to_be_added = true);
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let two = start(
-        joins.bootstrap(|it| it.cluster_id = Some(replica.status().cluster_id)),
+        joins.bootstrap(|bootstrap| bootstrap.cluster_id = Some(replica.status().cluster_id)),
         &empty,
     );
     outcome(replica.change_members(MemberChange::new().add(2, "place 2"))).expect("it is added");
-    assert_eq!(outcome(two.read(|it| it.0.count)), Ok(3));
+    assert_eq!(outcome(two.read(|machine| machine.0.count)), Ok(3));
 }

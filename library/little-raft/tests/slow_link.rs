@@ -35,7 +35,7 @@ fn p53_entries_on_a_narrow_link_cost_no_election() {
                 .listen(address)
                 .data_dir(dir.0.join(id.to_string()))
                 .timing(timing())
-                .options(|it| it.timeout = Duration::MAX);
+                .options(|options| options.timeout = Duration::MAX);
             builder.start(Journal::default).expect("it starts")
         })
         .collect();
@@ -45,7 +45,7 @@ fn p53_entries_on_a_narrow_link_cost_no_election() {
     });
     let term = leader.status().term;
     let mib = std::env::var("LITTLE_RAFT_LINK_MIB").ok();
-    let mib = mib.map_or(MIB, |it| it.parse().expect("a number"));
+    let mib = mib.map_or(MIB, |text| text.parse().expect("a number"));
     let pending: Vec<_> = (0..(mib << 20) / ENTRY_BYTES)
         .map(|_| leader.propose(vec![b'x'; ENTRY_BYTES].into()))
         .collect();

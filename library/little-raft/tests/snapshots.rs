@@ -72,7 +72,7 @@ fn alone(storage: &MemoryStorage) -> Builder<Counter> {
 fn commands_are_answered_while_a_snapshot_is_written() {
     let _bound = Bound::new();
     let (machine, storage) = (Counter::default(), MemoryStorage::new());
-    let builder = alone(&storage).options(|it| it.snapshot_entries = 10);
+    let builder = alone(&storage).options(|options| options.snapshot_entries = 10);
     let replica = builder
         .start(common::prepared(machine.clone()))
         .expect("it starts");
@@ -101,7 +101,7 @@ fn a_snapshot_is_taken_after_so_many_bytes() {
     let _bound = Bound::new();
     let machine = Counter::default();
     machine.may_write.store(true, Ordering::SeqCst);
-    let builder = alone(&MemoryStorage::new()).options(|it| it.snapshot_bytes = 100_000..=100_000);
+    let builder = alone(&MemoryStorage::new()).options(|options| options.snapshot_bytes = 100_000..=100_000);
     let replica = builder
         .start(common::prepared(machine.clone()))
         .expect("it starts");
@@ -143,7 +143,7 @@ fn a_large_state_is_not_written_again_for_a_few_commands() {
     let builder = Replica::<Large>::builder(1).members([(1, "")]);
     let builder = builder.storage(MemoryStorage::new());
     let builder = builder.cluster(MemoryCluster::new().link(1));
-    let builder = builder.options(|it| it.snapshot_bytes = 20_000..=1_000_000);
+    let builder = builder.options(|options| options.snapshot_bytes = 20_000..=1_000_000);
     let replica = builder
         .start(common::prepared(Large(taken.clone())))
         .expect("it starts");
@@ -191,12 +191,12 @@ fn a_follower_that_lags_keeps_no_more_of_the_log_than_asked_for() {
         let builder = builder.timing(timing()).cluster(hub.link(id));
         let builder = builder.storage(storages[id as usize - 1].clone());
         let builder = builder
-            .options(|it| it.snapshot_bytes = 500..=500)
+            .options(|options| options.snapshot_bytes = 500..=500)
             .held_log_max(1_000);
         builder.start(common::prepared(machine)).expect("it starts")
     });
     let leader = until("a leader", || {
-        let leads = |it: &Replica<Counter>| it.status().state == State::Leader;
+        let leads = |replica: &Replica<Counter>| replica.status().state == State::Leader;
         group.iter().position(leads)
     });
     let laggard = &storages[(leader + 1) % 3];
@@ -216,7 +216,7 @@ fn a_follower_needs_one_snapshot_however_much_is_written_meanwhile() {
     let start = |id| {
         group.start_with(id, Journal::default(), |builder| {
             let builder = builder.held_log_max(STATE_BYTES / 8);
-            builder.options(|it| it.snapshot_rate = Some(STATE_BYTES / 4))
+            builder.options(|options| options.snapshot_rate = Some(STATE_BYTES / 4))
         })
     };
     let pair = fill(&group, [start(1), start(2)]);

@@ -81,8 +81,8 @@ fn lagging_subscriber_gets_an_error_and_its_stream_ends() {
     let index = write_and_compact(&group);
     let mut subscription = group.at(1).subscribe(index);
     let mut next = || {
-        block_on(std::future::poll_fn(|it| {
-            Pin::new(&mut subscription).poll_next(it)
+        block_on(std::future::poll_fn(|context| {
+            Pin::new(&mut subscription).poll_next(context)
         }))
     };
     assert_eq!(next(), Some(Err(ReadError::Compacted { index })));
@@ -91,14 +91,14 @@ fn lagging_subscriber_gets_an_error_and_its_stream_ends() {
 
 #[test]
 fn retention_keeps_entries_that_snapshots_cover() {
-    let group = Group::with(1, |it| it.options(|it| it.retained_entries = Some(10)));
+    let group = Group::with(1, |builder| builder.options(|options| options.retained_entries = Some(10)));
     let index = write_and_compact(&group);
     let first = |index| {
         group
             .at(1)
             .subscribe(index)
             .blocking_recv()
-            .map(|it| it.index)
+            .map(|item| item.index)
     };
     assert_eq!(first(index), Ok(index));
     assert_eq!(first(1), Err(ReadError::Compacted { index: 1 }));
@@ -143,7 +143,7 @@ fn full_apply_queue_does_not_end_a_subscription() {
     let _blocking = replica.read_stale(move |_| (enter.send(()), resumed.recv()));
     entered.recv().expect("the read runs");
     let mut reads = vec![replica.read_stale(|_| ())];
-    while !reads.last().is_some_and(|it| it.is_ready()) {
+    while !reads.last().is_some_and(|read| read.is_ready()) {
         reads.push(replica.read_stale(|_| ()));
     }
 

@@ -30,7 +30,7 @@ fn the_parts_of_the_library_keep_their_promises() {
     let hub = MemoryCluster::new();
     testing::cluster(["one", "two"], |id| hub.link(id)).expect("in memory");
     let ports = [1, 2].map(|id| {
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+        let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
         (ReplicaId(id), free.expect("a free port").to_string())
     });
     let addresses = BTreeMap::from(ports);
@@ -45,7 +45,7 @@ fn the_parts_of_the_library_keep_their_promises() {
         TcpCluster::bind(&addresses[&id], &identity, addresses.clone()).expect("it is free")
     };
     testing::cluster([1, 2].map(|id| addresses[&ReplicaId(id)].as_str()), tcp).expect("over TCP");
-    let commands = (0..50).map(|it| format!("command {it}").into());
+    let commands = (0..50).map(|number| format!("command {number}").into());
     testing::state_machine(Journal::default, commands).expect("the tests' own machine");
 }
 

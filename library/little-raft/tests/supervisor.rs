@@ -214,14 +214,14 @@ impl Three {
 
     /// Waits until the third replica votes, has its member file, and has the state of the first.
     fn await_intact(&self) {
-        let count = |replica: &Replica<Tally>| outcome(replica.read(|it| it.count)).ok();
+        let count = |replica: &Replica<Tally>| outcome(replica.read(|tally| tally.count)).ok();
         until("an intact replica", || {
             let status = self.third().status();
             assert_eq!(status.stopped, None);
             let mut members = status.members.iter();
             let is_intact = members
-                .all(|it| it.role == Some(Role::Voter) && it.directory_id.is_some())
-                && status.repair.is_none_or(|it| it.ended.is_some())
+                .all(|member| member.role == Some(Role::Voter) && member.directory_id.is_some())
+                && status.repair.is_none_or(|repair| repair.ended.is_some())
                 && self.dir.0.join("3.member").exists();
             (is_intact && count(self.third())? == count(&self.replicas[0])?).then_some(())
         });
@@ -231,7 +231,7 @@ impl Three {
     fn await_repair(&self) -> String {
         let ended = self
             .third()
-            .status_when(|it| it.repair.as_ref().is_some_and(|it| it.ended.is_some()));
+            .status_when(|status| status.repair.as_ref().is_some_and(|repair| repair.ended.is_some()));
         let repair = outcome(ended).expect("does not stop").repair;
         self.await_intact();
         repair.expect("is set").cause
@@ -252,7 +252,7 @@ impl Three {
         });
         stop(self.replicas[..2].to_vec());
         self.third().report_damage(|_| Some("bad page".into()));
-        outcome(self.third().status_when(|it| it.repair.is_some())).expect("does not stop");
+        outcome(self.third().status_when(|status| status.repair.is_some())).expect("does not stop");
     }
 
     fn corrupt_log(&self) {
@@ -260,7 +260,7 @@ impl Three {
         let bytes = fs::read(&path).expect("reads");
         let at = bytes
             .windows(FIRST.len())
-            .position(|it| it == FIRST.as_bytes());
+            .position(|window| window == FIRST.as_bytes());
         let file = fs::File::options().write(true).open(path).expect("opens");
         file.write_all_at(b"X", at.expect("has the command") as u64)
             .expect("writes");
@@ -274,7 +274,7 @@ impl Drop for Three {
 }
 
 fn scrub_often(builder: Builder<Tally>) -> Builder<Tally> {
-    builder.healing(|it| it.scrub_interval = Duration::from_millis(50))
+    builder.healing(|healing| healing.scrub_interval = Duration::from_millis(50))
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn corrupt_log_is_repaired_over_a_custom_cluster_that_starts_once() {
     });
     three.corrupt_log();
     assert!(three.await_repair().contains("is damaged at byte"));
-    let counts = || [&transports.opened, &transports.dropped].map(|it| it.load(Ordering::SeqCst));
+    let counts = || [&transports.opened, &transports.dropped].map(|counter| counter.load(Ordering::SeqCst));
     assert_eq!(counts(), [3, 0]);
 
     // Its vote counts again.
@@ -364,7 +364,7 @@ fn corrupt_log_is_repaired_over_a_custom_cluster_that_starts_once() {
 #[test]
 fn diverged_state_is_replaced_and_kept() {
     let three = Three::with("supervisor-diverged", |_, builder| {
-        builder.options(|it| it.digest_interval = Duration::from_millis(20))
+        builder.options(|options| options.digest_interval = Duration::from_millis(20))
     });
     three.inject(Fault::Diverge);
     assert!(
@@ -404,7 +404,7 @@ fn requests_are_rejected_during_a_repair() {
         (None, None, State::Follower)
     );
     assert_eq!(
-        status.repair.map(|it| (it.cause, it.ended)),
+        status.repair.map(|repair| (repair.cause, repair.ended)),
         Some(("bad page".into(), None))
     );
     assert_eq!(
@@ -443,7 +443,7 @@ fn stop_interrupts_a_repair_and_releases_the_directory() {
 fn dropping_the_last_handle_interrupts_a_repair() {
     let mut three = Three::new("supervisor-drop");
     three.begin_blocked_repair();
-    let stopped = three.third().status_when(|it| it.stopped.is_some());
+    let stopped = three.third().status_when(|status| status.stopped.is_some());
     three.replicas.pop();
     assert!(outcome(stopped).is_ok());
 }
@@ -492,7 +492,7 @@ fn panic_is_not_repaired() {
 #[test]
 fn corruption_stops_a_replica_that_may_not_be_repaired() {
     let mut three = Three::with("supervisor-limit", |_, builder| {
-        builder.healing(|it| it.repairs_per_day = 0)
+        builder.healing(|healing| healing.repairs_per_day = 0)
     });
     let assert_stops = |three: &Three| {
         three.third().report_damage(|_| Some("bad page".into()));
@@ -502,7 +502,7 @@ fn corruption_stops_a_replica_that_may_not_be_repaired() {
     };
     assert_stops(&three);
     stop(three.replicas.pop());
-    three.adjust = Box::new(|_, builder| builder.healing(|it| it.enabled = false));
+    three.adjust = Box::new(|_, builder| builder.healing(|healing| healing.enabled = false));
     three.replicas.push(three.start(3).expect("starts"));
     assert_stops(&three);
 }

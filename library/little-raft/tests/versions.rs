@@ -408,8 +408,8 @@ fn undecodable_command_pauses_only_the_old_replica() {
     });
     outcome(two.propose(NumberOrText::Text("new".into()))).unwrap();
 
-    let paused = wait_for(&old, |it| {
-        it.apply_error.is_some() && it.state == State::Follower
+    let paused = wait_for(&old, |status| {
+        status.apply_error.is_some() && status.state == State::Follower
     });
     let error = paused.apply_error.unwrap();
     assert_eq!(error.kind, io::ErrorKind::Unsupported);

@@ -27,7 +27,7 @@ const WITNESS: u64 = 3;
 fn described<M: RawStateMachine>(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<M> {
     let builder = Replica::builder(id).members(members.to_vec());
     let builder = builder
-        .bootstrap(|it| it.witnesses = vec![WITNESS.into()])
+        .bootstrap(|bootstrap| bootstrap.witnesses = vec![WITNESS.into()])
         .timing(timing());
     builder.data_dir(dir.join(id.to_string()))
 }
@@ -157,7 +157,7 @@ impl Three {
         let full = [1, 2].map(|id| in_memory(&hub, id).start(Journal::default));
         let witness = in_memory(&hub, WITNESS).start_witness();
         Self {
-            full: full.map(|it| Some(it.expect("it starts"))).into(),
+            full: full.map(|started| Some(started.expect("it starts"))).into(),
             witness: witness.expect("it starts"),
             hub,
             _bound: Bound::new(),
@@ -179,7 +179,7 @@ impl Three {
 fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
     let builder = Replica::builder(id).members((1..=3).map(|id| (id, "")));
     let builder = builder
-        .bootstrap(|it| it.witnesses = vec![WITNESS.into()])
+        .bootstrap(|bootstrap| bootstrap.witnesses = vec![WITNESS.into()])
         .timing(timing());
     builder.storage(MemoryStorage::new()).cluster(hub.link(id))
 }
@@ -203,9 +203,9 @@ fn a_witness_supplies_what_only_it_has_left() {
 fn joiner<M: RawStateMachine>(id: u64, group: &Group) -> Builder<M> {
     let joiner = Replica::builder(id)
         .members((1..=4).map(|id| (id, "")))
-        .bootstrap(|it| it.wait_to_be_added = true);
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let joiner = joiner
-        .bootstrap(|it| it.cluster_id = Some(group.at(1).status().cluster_id))
+        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(group.at(1).status().cluster_id))
         .timing(timing());
     let joiner = joiner.storage(MemoryStorage::new());
     joiner.cluster(group.hub.link(id))
@@ -269,15 +269,15 @@ fn who_is_a_witness_is_said_the_same_everywhere() {
     };
     for (error, text) in [
         (
-            start(three(3).bootstrap(|it| it.witnesses = vec![3.into()])),
+            start(three(3).bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])),
             "start it with `start_witness`",
         ),
         (
-            start(three(1).bootstrap(|it| it.witnesses = vec![9.into()])),
+            start(three(1).bootstrap(|bootstrap| bootstrap.witnesses = vec![9.into()])),
             "replica 9 is not among the members",
         ),
         (
-            start(three(1).bootstrap(|it| it.witnesses = [1, 2, 3].map(Into::into).into())),
+            start(three(1).bootstrap(|bootstrap| bootstrap.witnesses = [1, 2, 3].map(Into::into).into())),
             "nobody could lead",
         ),
         (
@@ -314,7 +314,7 @@ fn a_member_stays_what_it_was_when_it_joined() {
     let at = |id: u64| {
         Replica::builder(id)
             .members(members.to_vec())
-            .bootstrap(|it| it.wait_to_be_added = true)
+            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
             .data_dir(dir.0.join(id.to_string()))
     };
     let error = at(3)
@@ -327,7 +327,7 @@ fn a_member_stays_what_it_was_when_it_joined() {
     );
     let builder = Replica::builder(1)
         .members(members.to_vec())
-        .bootstrap(|it| it.wait_to_be_added = true);
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let error = builder.data_dir(dir.0.join("1")).start_witness().map(drop);
     let error = error.expect_err("it is none");
     assert!(
@@ -367,9 +367,9 @@ fn a_witness_starts_with_a_membership_of_a_former_replica() {
     let builder = || {
         let builder = Replica::builder(WITNESS)
             .members((1..=3).map(|id| (id, "")))
-            .bootstrap(|it| it.wait_to_be_added = true);
+            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
         let builder = builder
-            .bootstrap(|it| it.cluster_id = Some(7))
+            .bootstrap(|bootstrap| bootstrap.cluster_id = Some(7))
             .data_dir(&dir.0);
         builder.cluster(MemoryCluster::new().link(WITNESS))
     };

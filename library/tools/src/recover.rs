@@ -316,7 +316,7 @@ impl Found {
         // A start replaces the state only by a snapshot that is newer.
         let is_replaced = |at: Position| {
             let snapshot = self.survivor.snapshot;
-            snapshot.is_some_and(|it| it.index >= begins_at.index && it.index > at.index)
+            snapshot.is_some_and(|snapshot| snapshot.index >= begins_at.index && snapshot.index > at.index)
         };
         match recovery.machine_at {
             Some(at) if !is_in_log(at) && !is_replaced(at) => Err(RecoverError::OtherMachine {

@@ -104,7 +104,7 @@ impl Restoration {
 
     /// Whether that replica is one of the members. If not, the restore is refused.
     pub fn is_member(&self) -> bool {
-        self.members.iter().any(|it| it.id == self.replica)
+        self.members.iter().any(|member| member.id == self.replica)
     }
 
     /// A hash of the token and the members. It is the id of a group that begins with them, and without a state.

@@ -42,7 +42,7 @@ impl DamagedDirectory {
         let failed = |error| OpenError::io(dir, error);
         if disk
             .list(dir)
-            .is_err_and(|it| it.kind() == ErrorKind::NotFound)
+            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
         {
             return Ok(Self::default());
         }

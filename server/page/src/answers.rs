@@ -116,12 +116,12 @@ async fn refuse_others(State(own): State<SocketAddr>, request: Request, next: Ne
 }
 
 fn is_own(own: SocketAddr, headers: &HeaderMap) -> bool {
-    let given = |name| headers.get(name).and_then(|it| it.to_str().ok());
+    let given = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let is_own =
         |host: &str| host == own.to_string() || host == format!("localhost:{}", own.port());
     let origin = given(header::ORIGIN);
     given(header::HOST).is_some_and(is_own)
-        && origin.is_none_or(|it| it.strip_prefix("http://").is_some_and(is_own))
+        && origin.is_none_or(|url| url.strip_prefix("http://").is_some_and(is_own))
 }
 
 fn recordings() -> Vec<Listed> {
@@ -174,7 +174,7 @@ mod tests {
         let asks = |host, origin: Option<&'static str>| {
             let mut headers = HeaderMap::new();
             headers.insert(header::HOST, HeaderValue::from_static(host));
-            headers.extend(origin.map(|it| (header::ORIGIN, HeaderValue::from_static(it))));
+            headers.extend(origin.map(|url| (header::ORIGIN, HeaderValue::from_static(url))));
             is_own(own, &headers)
         };
         assert!(asks("127.0.0.1:8080", None));

@@ -320,8 +320,8 @@ impl Config {
         let data_dir = data_dir.unwrap_or_else(|| args.member.default_data_dir());
         let former = args.healing.former_member(&data_dir);
         let former = former.map_err(|error| ConfigError::NoVolume(error.to_string()))?;
-        let former_id = former.as_ref().map(|it| it.replica);
-        let recorded = recorded(&data_dir).or(former.filter(|it| !args.is_first_start_of(it)));
+        let former_id = former.as_ref().map(|identity| identity.replica);
+        let recorded = recorded(&data_dir).or(former.filter(|identity| !args.is_first_start_of(identity)));
         let (own, mut initial_members) = match &recorded {
             Some(identity) => args.member.recorded(identity)?,
             None => args.member.initial_members()?,
@@ -375,7 +375,7 @@ impl Config {
             archive: match args.witness {
                 true => None,
                 false => {
-                    (args.archive.open()).map_err(|it| ConfigError::Archive(it.to_string()))?
+                    (args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
                 }
             },
             waits_for_all: args.healing.wait_for_all_initial_members,
@@ -454,7 +454,7 @@ fn peer_addresses(listens: &[&str]) -> Result<Vec<SocketAddr>, ConfigError> {
 /// Checks that all members speak TLS with each other, or none.
 fn check_schemes(listens: &[&str], members: &[InitialMember]) -> Result<(), ConfigError> {
     let is_tls = |url: &str| url.trim().to_ascii_lowercase().starts_with("https://");
-    let members = members.iter().map(|it| &it.peer_url[..]);
+    let members = members.iter().map(|member| &member.peer_url[..]);
     let mut all = listens.iter().copied().chain(members);
     match all.find(|url| is_tls(url) != is_tls(listens[0])) {
         None => Ok(()),
@@ -514,8 +514,8 @@ fn name_witnesses(
     args: &ServeArgs,
     initial_members: &mut [InitialMember],
 ) -> Result<(), ConfigError> {
-    for name in args.initial_witnesses.iter().flat_map(|it| listed(it)) {
-        match initial_members.iter_mut().find(|it| it.name == name) {
+    for name in args.initial_witnesses.iter().flat_map(|list| listed(list)) {
+        match initial_members.iter_mut().find(|member| member.name == name) {
             Some(member) => member.is_witness = true,
             None => {
                 let (name, names) = (name.into(), names(initial_members));
@@ -523,11 +523,11 @@ fn name_witnesses(
             }
         }
     }
-    if initial_members.iter().all(|it| it.is_witness) {
+    if initial_members.iter().all(|member| member.is_witness) {
         return Err(ConfigError::NobodyToLead);
     }
     let name = args.member.name.clone();
-    let own = initial_members.iter().find(|it| it.name == name);
+    let own = initial_members.iter().find(|member| member.name == name);
     match own.map(|own| (own.is_witness, args.witness)) {
         Some((true, false)) => Err(ConfigError::IsWitness { name }),
         Some((false, true)) => Err(ConfigError::NoWitness { name }),

@@ -180,7 +180,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Makes the name of a file durable. The process that gave this name may have been killed before it did so.
 pub(crate) fn keep_name(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
@@ -195,7 +195,7 @@ mod tests {
         let name = format!("little-raft-private-{}", std::process::id());
         let dir = std::env::temp_dir().join(name);
         make(&dir).expect("the temporary folder is writable");
-        let mode = fs::metadata(&dir).map(|it| it.permissions().mode() & 0o777);
+        let mode = fs::metadata(&dir).map(|metadata| metadata.permissions().mode() & 0o777);
         let _ = fs::remove_dir(&dir);
         assert_eq!(mode.ok(), Some(0o700));
     }

@@ -339,7 +339,7 @@ impl Metrics {
             store.size.set(signed(reader.file_bytes()));
             store.size_in_use.set(signed(reader.used_bytes()));
         }
-        for member in status.members.iter().filter(|it| it.id != status.id) {
+        for member in status.members.iter().filter(|member| member.id != status.id) {
             // From now on it is on the page, even if nothing happens.
             self.peers.get(member.id);
         }
@@ -431,7 +431,7 @@ impl PeerMetrics {
 
 /// Returns whether this replica is a learner, as far as it knows.
 pub fn is_learner(status: &Status) -> bool {
-    let own = status.members.iter().find(|it| it.id == status.id);
+    let own = status.members.iter().find(|member| member.id == status.id);
     own.is_some_and(|own| own.role == Some(Role::Learner))
 }
 

@@ -92,7 +92,7 @@ impl Node {
             false => Duration::ZERO,
         };
         // Nobody needs to be written into the log.
-        let caller = Some(caller).filter(|it| !it.user.is_empty());
+        let caller = Some(caller).filter(|caller| !caller.user.is_empty());
         let command = encode_for(caller, command);
         if command.len() > self.request_bytes_max {
             return Err(refused(Refusal::TooLarge));
@@ -168,7 +168,7 @@ impl Node {
     pub async fn leads(&self) -> u64 {
         match self
             .replica
-            .status_when(|it| it.state == State::Leader)
+            .status_when(|status| status.state == State::Leader)
             .await
         {
             Ok(status) => status.term,
@@ -179,7 +179,7 @@ impl Node {
 
     /// Waits until this replica no longer leads in `term`.
     pub async fn leads_no_longer(&self, term: u64) {
-        let is_over = move |it: &ReplicaStatus| (it.state, it.term) != (State::Leader, term);
+        let is_over = move |status: &ReplicaStatus| (status.state, status.term) != (State::Leader, term);
         drop(self.replica.status_when(is_over).await);
     }
 
@@ -260,7 +260,7 @@ impl Node {
     /// Returns after a change of leadership or membership, or after `time`.
     pub async fn changed_or(&self, time: Duration) {
         let seen = self.replica.status().revision;
-        let changed = self.replica.status_when(move |it| it.revision > seen);
+        let changed = self.replica.status_when(move |status| status.revision > seen);
         drop(tokio::time::timeout(time, changed).await);
     }
 
@@ -268,7 +268,7 @@ impl Node {
     pub async fn until_leader(&self, is_known: bool) {
         let known = self
             .replica
-            .status_when(move |it| it.leader.is_some() == is_known);
+            .status_when(move |status| status.leader.is_some() == is_known);
         if known.await.is_err() {
             std::future::pending().await
         }
@@ -291,8 +291,8 @@ impl Node {
         let replica = self.replica.clone();
         tokio::spawn(async move {
             let repairing = async {
-                until(&replica, |it| {
-                    it.stopped.is_some() || replica.is_repairing()
+                until(&replica, |status| {
+                    status.stopped.is_some() || replica.is_repairing()
                 })
                 .await;
                 replica.is_repairing()
@@ -341,7 +341,7 @@ pub async fn until<M: RawStateMachine>(
         // A stop is a change, too, and the next iteration sees it.
         drop(
             replica
-                .status_when(move |it| it.revision > status.revision)
+                .status_when(move |current| current.revision > status.revision)
                 .await,
         );
     }

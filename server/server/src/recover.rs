@@ -134,7 +134,7 @@ fn remembered(survivor: &Survivor, dir: &Path) -> String {
         false => "",
     };
     let members = survivor.membership.members.iter();
-    let members: Vec<String> = members.map(|it| member(it, survivor)).collect();
+    let members: Vec<String> = members.map(|entry| member(entry, survivor)).collect();
     format!(
         "replica {replica} in {}, of cluster {cluster:x}\n\
         {unfinished}  \
@@ -191,14 +191,14 @@ fn consequences(survivor: &Survivor, args: &RecoverArgs) -> String {
 
 /// Returns the flags that were given besides, so that the printed command can be copied.
 fn further_flags(args: &RecoverArgs) -> String {
-    let bump = Some(args.bump.bump_revision).filter(|it| *it != bump::BUMP);
+    let bump = Some(args.bump.bump_revision).filter(|amount| *amount != bump::BUMP);
     let key_file = args.key.archive_key_file.as_ref();
     let flags = [
-        bump.map(|it| format!(" --bump-revision {it}")),
+        bump.map(|amount| format!(" --bump-revision {amount}")),
         args.archive_url
             .as_ref()
-            .map(|it| format!(" --archive-url {it}")),
-        key_file.map(|it| format!(" --archive-key-file {}", it.display())),
+            .map(|url| format!(" --archive-url {url}")),
+        key_file.map(|path| format!(" --archive-key-file {}", path.display())),
     ];
     flags.into_iter().flatten().collect()
 }

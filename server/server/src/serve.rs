@@ -134,7 +134,7 @@ fn log_settings(config: &Config) {
     let mut open = config
         .peer_addresses
         .iter()
-        .filter(|it| !it.ip().is_loopback());
+        .filter(|address| !address.ip().is_loopback());
     if let (true, Some(open)) = (config.trusts_everybody, open.next()) {
         tracing::warn!(
             "whoever reaches {open} can speak as a member, and destroy data: let only the members reach it, or give them \
@@ -157,7 +157,7 @@ async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
         })?;
         let certificates = port.certificates.clone();
         let handshakes =
-            certificates.map(|it| Handshakes::new(it, config.client_hosts(), port.is_open));
+            certificates.map(|tls| Handshakes::new(tls, config.client_hosts(), port.is_open));
         let clients = connections::accept(listener, handshakes.transpose()?, places.clone());
         ports.push((clients, port.content));
     }
@@ -275,7 +275,7 @@ async fn witness(
     let replica = group(config, monitoring).start_witness()?;
     announce::note_names(config);
     let members = config.initial_members.iter();
-    let names = members.map(|it| (it.id, it.name.clone()));
+    let names = members.map(|member| (member.id, member.name.clone()));
     let witness = Arc::new(Witness {
         replica,
         names: names.collect(),
@@ -303,8 +303,8 @@ async fn witness_ended<M: RawStateMachine>(
 ) -> Option<StopReason> {
     let mut last_repair = replica.status().repair;
     loop {
-        let is_repaired = |it: &Status| it.repair != last_repair && !replica.is_repairing();
-        let status = until(replica, |it| it.stopped.is_some() || is_repaired(it)).await;
+        let is_repaired = |status: &Status| status.repair != last_repair && !replica.is_repairing();
+        let status = until(replica, |status| status.stopped.is_some() || is_repaired(status)).await;
         if let Some(reason) = replica.status().stopped {
             return Some(reason);
         }
@@ -377,26 +377,26 @@ fn request_timeout(config: &Config) -> Duration {
 fn group<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builder<M> {
     let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
     let initial_members = config.initial_members.iter();
-    let witnesses = initial_members.clone().filter(|it| it.is_witness);
+    let witnesses = initial_members.clone().filter(|member| member.is_witness);
     // A replica that has begun finds the other members in its log.
-    let members = initial_members.filter(|it| !config.has_begun || it.id == config.id);
-    let members = members.map(|it| (it.id, &it.peer_address[..]));
+    let members = initial_members.filter(|member| !config.has_begun || member.id == config.id);
+    let members = members.map(|member| (member.id, &member.peer_address[..]));
     let mut builder = Replica::builder(config.id);
     if let Some(tls) = &config.peer_tls {
         builder = builder.tls(tls.clone());
     }
-    let own = config.initial_members.iter().find(|it| it.id == config.id);
+    let own = config.initial_members.iter().find(|member| member.id == config.id);
     let mut builder = match (&config.join_at, own) {
         (Some(member), Some(own)) if !config.has_begun => {
             builder.join([member]).address(&own.peer_address)
         }
         _ if config.joins || config.has_begun => builder
             .members(members)
-            .bootstrap(|it| it.wait_to_be_added = true),
+            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true),
         _ => builder.members(members),
     };
     // The server exits if no member responds, and leaves retries to its service manager.
-    builder = builder.bootstrap(|it| it.join_timeout = Duration::ZERO);
+    builder = builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO);
     if let Some(partition) = &config.partition {
         builder = builder.partition(partition);
     }
@@ -404,7 +404,7 @@ fn group<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builde
         builder = builder.address(address);
     }
     if config.waits_for_all {
-        builder = builder.bootstrap(|it| it.wait_for_all = true);
+        builder = builder.bootstrap(|bootstrap| bootstrap.wait_for_all = true);
     }
     let timing = Timing {
         heartbeat: config.heartbeat,
@@ -414,19 +414,19 @@ fn group<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builde
         builder = builder.listen(address.to_string());
     }
     builder
-        .bootstrap(|it| {
-            it.witnesses.extend(witnesses.map(|it| it.id));
-            it.token.clone_from(&config.token);
+        .bootstrap(|bootstrap| {
+            bootstrap.witnesses.extend(witnesses.map(|member| member.id));
+            bootstrap.token.clone_from(&config.token);
         })
         .data_dir(log_dir(&config.data_dir))
         .layout(&config.data_dir, [store_file(&config.data_dir)])
         .release(env!("CARGO_PKG_VERSION"))
-        .healing(|it| it.clone_from(&config.healing))
+        .healing(|healing| healing.clone_from(&config.healing))
         .timing(timing)
-        .options(|it| {
-            it.retained_entries = Some(config.snapshot_count);
-            it.retained_bytes = Some(RETAINED_BYTES);
-            it.timeout = request_timeout(config);
+        .options(|options| {
+            options.retained_entries = Some(config.snapshot_count);
+            options.retained_bytes = Some(RETAINED_BYTES);
+            options.timeout = request_timeout(config);
         })
         .observer(move |event| {
             metrics.hear(event);
@@ -448,7 +448,7 @@ fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
         token_key: None,
         archives: config.archive.is_some(),
     };
-    initial_members.chain([own]).map(|it| (it.id, it)).collect()
+    initial_members.chain([own]).map(|attributes| (attributes.id, attributes)).collect()
 }
 
 /// Serves until `stopping` is set or `broken` resolves, and returns the result of the latter.

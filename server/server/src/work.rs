@@ -189,7 +189,7 @@ mod tests {
         }))
         .await;
         let order = order.lock().unwrap();
-        order.iter().position(|it| *it == last).unwrap()
+        order.iter().position(|number| *number == last).unwrap()
     }
 
     #[tokio::test]

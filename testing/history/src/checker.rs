@@ -87,14 +87,14 @@ fn is_relevant(history: &[Operation]) -> Vec<bool> {
         .iter()
         .filter_map(|operation| operation.found?.0)
         .collect();
-    let mut is_relevant: Vec<bool> = history.iter().map(|it| it.ended.is_some()).collect();
-    for operation in history.iter().filter(|it| it.ended.is_some()) {
+    let mut is_relevant: Vec<bool> = history.iter().map(|operation| operation.ended.is_some()).collect();
+    for operation in history.iter().filter(|operation| operation.ended.is_some()) {
         seen.extend(compared_with(operation));
     }
     loop {
         let before = seen.len();
         for (which, operation) in history.iter().enumerate() {
-            if !is_relevant[which] && operation.written().is_some_and(|it| seen.contains(&it)) {
+            if !is_relevant[which] && operation.written().is_some_and(|value| seen.contains(&value)) {
                 is_relevant[which] = true;
                 seen.extend(compared_with(operation));
             }
@@ -195,7 +195,7 @@ impl<'a> Search<'a> {
         let mut with = BTreeSet::new();
         let configurations = self.configurations.iter().cloned();
         let mut unfinished: Vec<Configuration> = configurations
-            .map(|it| self.with_pending_reads(it))
+            .map(|configuration| self.with_pending_reads(configuration))
             .collect();
         let mut visited: BTreeSet<Configuration> = unfinished.iter().cloned().collect();
         while let Some(configuration) = unfinished.pop() {
@@ -206,9 +206,9 @@ impl<'a> Search<'a> {
             let pending = self
                 .pending
                 .iter()
-                .filter(|it| !configuration.has_applied(**it));
-            let next = pending.filter_map(|it| configuration.after(*it, &self.history[*it]));
-            for next in next.map(|it| self.with_pending_reads(it)) {
+                .filter(|index| !configuration.has_applied(**index));
+            let next = pending.filter_map(|index| configuration.after(*index, &self.history[*index]));
+            for next in next.map(|configuration| self.with_pending_reads(configuration)) {
                 if visited.insert(next.clone()) {
                     unfinished.push(next);
                 }
@@ -225,7 +225,7 @@ impl<'a> Search<'a> {
             operation.only_reads() && operation.step(configuration.held).is_some()
         };
         let pending = self.pending.iter().copied();
-        let new = pending.filter(|it| !configuration.has_applied(*it) && reads(it));
+        let new = pending.filter(|index| !configuration.has_applied(*index) && reads(index));
         let new: Vec<usize> = new.collect();
         configuration.applied.extend(new);
         configuration.applied.sort_unstable();

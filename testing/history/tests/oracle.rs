@@ -28,8 +28,8 @@ fn it_says_what_trying_every_order_says() {
 /// Tries every order. An answered operation must come after those that had ended before its call. An operation of
 /// unknown outcome may be left out.
 fn any_order_explains(history: &[Operation], held: Held, done: &mut Vec<usize>) -> bool {
-    let left: Vec<usize> = (0..history.len()).filter(|it| !done.contains(it)).collect();
-    if left.iter().all(|it| history[*it].ended.is_none()) {
+    let left: Vec<usize> = (0..history.len()).filter(|index| !done.contains(index)).collect();
+    if left.iter().all(|index| history[*index].ended.is_none()) {
         return true;
     }
     left.iter().any(|&next| {

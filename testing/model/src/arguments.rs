@@ -60,7 +60,7 @@ impl Arguments {
     /// Returns the settings and bounds to explore, the smallest first.
     pub(crate) fn clusters(&self) -> Vec<Cluster> {
         let settings = Setting::ALL.into_iter();
-        let settings = settings.filter(|it| self.setting.is_none_or(|wanted| wanted == *it));
+        let settings = settings.filter(|setting| self.setting.is_none_or(|wanted| wanted == *setting));
         let all = settings.flat_map(|setting| {
             let all = self.bounds_of(setting).into_iter();
             all.map(move |bounds| Cluster {

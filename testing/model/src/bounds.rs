@@ -124,7 +124,7 @@ impl Setting {
 
     /// Returns the setting with this name.
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|it| it.name() == name)
+        Self::ALL.into_iter().find(|setting| setting.name() == name)
     }
 
     /// Returns bounds that can be explored in seconds.

@@ -116,7 +116,7 @@ impl Known {
         self.leads(replica)?;
         for position in self.commits(replica)? {
             is_durable(position, raft, all.clone())?;
-            let lacking = all.clone().filter(|it| !it.durable.holds(position));
+            let lacking = all.clone().filter(|replica| !replica.durable.holds(position));
             for it in lacking {
                 let is_safe = !is_electable(&it.durable, it.id(), all.clone());
                 ensure(is_safe, Broken::LeaderCompleteness)?;
@@ -143,7 +143,7 @@ impl Known {
             .filter(|commit| commit.known_in < raft.term());
         let mut earlier = earlier.map(|commit| commit.entry.position);
         let begins_at = raft.base().index;
-        let has = |it: Position| it.index < begins_at || raft.term_at(it.index) == Some(it.term);
+        let has = |position: Position| position.index < begins_at || raft.term_at(position.index) == Some(position.term);
         ensure(earlier.all(has), Broken::LeaderCompleteness)
     }
 
@@ -243,7 +243,7 @@ fn is_durable<'a>(
     raft: &Raft,
     all: impl Iterator<Item = &'a Replica>,
 ) -> Result<(), Broken> {
-    let holders = all.filter(|it| it.durable.holds(position));
+    let holders = all.filter(|replica| replica.durable.holds(position));
     let holders: Vec<ReplicaId> = holders.map(Replica::id).collect();
     let is_held = has_quorum(raft.membership(), |id| holders.contains(&id));
     ensure(is_held, Broken::Durability)
@@ -258,7 +258,7 @@ fn is_electable<'a>(
 ) -> bool {
     let members = disk.membership();
     let grants = |voter: ReplicaId| {
-        let voter = all.clone().find(|it| it.id() == voter);
+        let voter = all.clone().find(|replica| replica.id() == voter);
         voter.is_some_and(|voter| disk.last() >= voter.durable.last())
     };
     is_voter(&members, id) && has_quorum(&members, grants)

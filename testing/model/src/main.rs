@@ -29,7 +29,7 @@ fn explore(arguments: &Arguments) -> bool {
             return false;
         }
         is_well &= found.is_whole;
-        missed.retain(|it| !found.reached.contains(it));
+        missed.retain(|name| !found.reached.contains(name));
     }
     print::missed(&missed);
     is_well && (missed.is_empty() || !arguments.coverage)

@@ -144,7 +144,7 @@ impl Cluster {
                 state.stragglers.push(letter.clone());
             }
             Action::Straggle(letter) => {
-                state.stragglers.retain(|it| it != letter);
+                state.stragglers.retain(|other| other != letter);
                 // A message without effect equals a lost message, and that state is explored already.
                 state.arrive(letter).then_some(())?;
             }
@@ -160,7 +160,7 @@ impl Cluster {
                 state.left.slips = 0;
             }
             Action::Flush(id) => {
-                state.step(*id, |it| it.flush().expect("a write under way"));
+                state.step(*id, |replica| replica.flush().expect("a write under way"));
             }
             Action::Crash(id) => {
                 state.left.crashes -= 1;
@@ -172,7 +172,7 @@ impl Cluster {
                 state.left.reads -= 1;
                 let ticket = state.left.reads.into();
                 Arc::make_mut(&mut state.known).read(ticket, *id);
-                state.step(*id, |it| it.step(Input::Read(ticket)));
+                state.step(*id, |replica| replica.step(Input::Read(ticket)));
             }
             Action::Compact(id) => {
                 state.left.compactions -= 1;
@@ -214,7 +214,7 @@ impl State {
     fn arrive(&mut self, letter: &Letter) -> bool {
         let (to, message) = (letter.message().to, letter.message().clone());
         let before = self.replicas[Self::place(to)].1;
-        let has_said = self.step(to, |it| it.step(Input::Message(message.into())));
+        let has_said = self.step(to, |replica| replica.step(Input::Message(message.into())));
         has_said || self.replicas[Self::place(to)].1 != before
     }
 
@@ -231,16 +231,16 @@ impl State {
             // The other replicas see the new time too, but they wake later.
             *fingerprint = Arc::make_mut(replica).noticing(wait.saturating_sub(lost));
         }
-        self.step(id, |it| it.step(Input::Wake));
+        self.step(id, |replica| replica.step(Input::Wake));
     }
 
     fn propose(&mut self, id: ReplicaId, proposal: Proposal) {
         // The count rises, because what is left only falls.
         let count = u64::from(u8::MAX - self.left.proposals - self.left.changes);
         let number = |boot: u64| (((id.0 << 8) + boot) << 32) + count;
-        self.step(id, |it| {
-            let number = number(it.boot);
-            it.step(Input::Propose { number, proposal })
+        self.step(id, |replica| {
+            let number = number(replica.boot);
+            replica.step(Input::Propose { number, proposal })
         });
     }
 }
@@ -291,7 +291,7 @@ impl Model for Cluster {
                 actions.push(Action::Timeout(id));
             }
             if self.may_time_out(state, id) && left.slips > 0 && state.replica(id).wait() > 0 {
-                let others = IDS.into_iter().filter(|it| *it != id);
+                let others = IDS.into_iter().filter(|other| *other != id);
                 actions.extend(others.map(|slow| Action::TimeoutWhileSlow(id, slow)));
             }
             if left.reads > 0 {

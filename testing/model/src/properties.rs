@@ -20,8 +20,8 @@ pub(crate) fn properties() -> Vec<Property<Cluster>> {
         invariant::<8>(),
     ];
     let reached = [
-        Property::sometimes("a leader is elected", |it: &Cluster, state: &State| {
-            state.known.leaders.len() > it.leaders_at_start()
+        Property::sometimes("a leader is elected", |cluster: &Cluster, state: &State| {
+            state.known.leaders.len() > cluster.leaders_at_start()
         }),
         Property::sometimes("a leader takes over from another", |_, state: &State| {
             state.known.leaders.len() > 1
@@ -62,12 +62,12 @@ fn invariant<const NUMBER: usize>() -> Property<Cluster> {
 /// Returns whether the property with this name is an invariant.
 pub(crate) fn is_invariant(name: &str) -> bool {
     let mut all = properties().into_iter();
-    all.any(|it| it.name == name && it.expectation == Expectation::Always)
+    all.any(|property| property.name == name && property.expectation == Expectation::Always)
 }
 
 /// Returns the names of the situations that a search through all settings must reach.
 pub fn must_be_reached() -> Vec<&'static str> {
     let all = properties().into_iter();
-    let wanted = all.filter(|it| it.expectation == Expectation::Sometimes);
-    wanted.map(|it| it.name).collect()
+    let wanted = all.filter(|property| property.expectation == Expectation::Sometimes);
+    wanted.map(|property| property.name).collect()
 }

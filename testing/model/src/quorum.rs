@@ -19,5 +19,5 @@ pub(crate) fn has_quorum(membership: &Membership, holds: impl Fn(ReplicaId) -> b
 pub(crate) fn is_voter(membership: &Membership, id: ReplicaId) -> bool {
     let voter = Some(Role::Voter);
     let mut members = membership.members.iter();
-    members.any(|it| it.id == id && (it.role == voter || it.next_role == voter))
+    members.any(|member| member.id == id && (member.role == voter || member.next_role == voter))
 }

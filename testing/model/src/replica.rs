@@ -135,7 +135,7 @@ impl Replica {
     /// Returns a snapshot for each follower that has just come to need one.
     fn snapshots(&mut self) -> Vec<Message> {
         let followers = self.raft.followers();
-        let needs = followers.filter_map(|it| Some((it.id, it.needs_snapshot?)));
+        let needs = followers.filter_map(|follower| Some((follower.id, follower.needs_snapshot?)));
         let needs: BTreeMap<ReplicaId, u64> = needs.collect();
         let new = needs
             .iter()
@@ -180,7 +180,7 @@ impl Replica {
         self.durable.keep(&write);
         let number = write.number;
         let mut effects = self.step(Input::Flushed(number));
-        effects.messages.splice(..0, reply.map(|it| *it));
+        effects.messages.splice(..0, reply.map(|reply| *reply));
         Some(effects)
     }
 

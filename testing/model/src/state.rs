@@ -50,7 +50,7 @@ impl State {
         let place = self
             .letters
             .iter()
-            .position(|it| it.link() == letter.link());
+            .position(|other| other.link() == letter.link());
         self.letters.remove(place.expect("it is on its link"));
     }
 
@@ -92,8 +92,8 @@ impl Eq for State {}
 impl Hash for State {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let (replicas, letters) = self.key();
-        replicas.for_each(|it| it.hash(state));
-        letters.for_each(|it| it.hash(state));
+        replicas.for_each(|fingerprint| fingerprint.hash(state));
+        letters.for_each(|key| key.hash(state));
         (self.stragglers.len(), &self.known, self.left, self.broken).hash(state);
     }
 }

@@ -41,7 +41,7 @@ impl Journal {
         self.lines += 1;
         self.hash = numbers
             .into_iter()
-            .fold(mix(self.hash ^ at), |hash, it| mix(hash ^ it));
+            .fold(mix(self.hash ^ at), |hash, number| mix(hash ^ number));
         self.detail(at, what);
     }
 

@@ -143,7 +143,7 @@ fn what_is_left_of_a_failure_repeats_it() {
     assert_ne!(failed.options, simulation.options, "nothing is left out");
     simulation.options = failed.options;
     let violation = simulation.run(failed.seed).violation;
-    assert_eq!(violation.map(|it| it.invariant), Some(failed.invariant));
+    assert_eq!(violation.map(|violation| violation.invariant), Some(failed.invariant));
 }
 
 /// Equal seeds have equal runs.

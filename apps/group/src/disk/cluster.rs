@@ -64,7 +64,7 @@ impl DiskSpace {
         let voters = status.members.iter();
         let voters = voters.filter(|member| member.role == Some(Role::Voter));
         let voters = Vec::from_iter(voters.map(|member| member.id));
-        let has_space = |it: &&Follower| voters.contains(&it.id) && !reports.contains_key(&it.id);
+        let has_space = |follower: &&Follower| voters.contains(&follower.id) && !reports.contains_key(&follower.id);
         let followers = status.followers.iter().filter(has_space);
 
         let is_leader_full = self.is_replica_full();
@@ -73,7 +73,7 @@ impl DiskSpace {
         if is_full || has_all_reports {
             self.0.is_cluster_full.store(is_full, Relaxed);
         }
-        let successor = followers.max_by_key(|it| it.durable)?;
+        let successor = followers.max_by_key(|follower| follower.durable)?;
         (is_leader_full && !is_full && has_all_reports).then_some(successor.id)
     }
 

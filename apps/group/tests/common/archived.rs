@@ -79,7 +79,7 @@ impl Archived {
         };
         let said = restore(1, &["--at", moment]);
         for id in 2..=self.size {
-            let mut words = said.split(' ').skip_while(|it| *it != "--history");
+            let mut words = said.split(' ').skip_while(|word| *word != "--history");
             restore(id, &["--history", words.nth(1).expect("it is printed")]);
         }
     }

@@ -33,7 +33,7 @@ pub fn check_running_replicas_are_repaired(
     let write_and_check = |replica, item| {
         eventually(|| write(replica, item));
         for replica in &replicas {
-            eventually(|| count(replica).and_then(|it| ensure(it == item, it.to_string())));
+            eventually(|| count(replica).and_then(|items| ensure(items == item, items.to_string())));
         }
     };
     write_and_check(&replicas[0], 1);
@@ -58,7 +58,7 @@ pub fn check_running_replicas_are_repaired(
 fn remove_log(dir: &Path) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
-        if path.extension().is_some_and(|it| it == "log") {
+        if path.extension().is_some_and(|extension| extension == "log") {
             fs::remove_file(path).unwrap();
         }
     }

@@ -87,7 +87,7 @@ impl Program {
             "{method_and_path} HTTP/1.0\r\n{headers}\r\n\r\n{body}"
         ));
         let (head, body) = answer.split_once("\r\n\r\n").expect(&answer);
-        let status = head.split(' ').nth(1).and_then(|it| it.parse().ok());
+        let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         (status.expect(head), body.to_owned())
     }
 
@@ -106,8 +106,8 @@ impl Program {
         let _input = self.process.stdin.take();
         let kill = format!("kill -TERM {}", self.process.id());
         let sent = Command::new("sh").args(["-c", &kill]).status();
-        assert!(sent.is_ok_and(|it| it.success()));
-        assert!(self.process.wait().is_ok_and(|it| it.success()));
+        assert!(sent.is_ok_and(|status| status.success()));
+        assert!(self.process.wait().is_ok_and(|status| status.success()));
     }
 }
 

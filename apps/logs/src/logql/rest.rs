@@ -57,7 +57,7 @@ impl<'a> Rest<'a> {
 
     /// Takes a range: `[5m]`.
     pub fn range(&mut self) -> Result<Time, QueryError> {
-        let range = self.0.strip_prefix('[').and_then(|it| it.split_once(']'));
+        let range = self.0.strip_prefix('[').and_then(|rest| rest.split_once(']'));
         let range = range.and_then(|(range, rest)| Some((duration(range)?, rest)));
         let (range, rest) = range.ok_or_else(|| self.expected("a range, as in [5m]"))?;
         self.0 = rest.trim_start();
@@ -88,7 +88,7 @@ impl<'a> Rest<'a> {
 
     /// Takes a name.
     pub fn name(&mut self) -> Result<String, QueryError> {
-        let end = self.0.find(|it: char| !it.is_alphanumeric() && it != '_');
+        let end = self.0.find(|c: char| !c.is_alphanumeric() && c != '_');
         let (name, rest) = self.0.split_at(end.unwrap_or(self.0.len()));
         if name.is_empty() {
             return Err(self.expected("the name of a label"));

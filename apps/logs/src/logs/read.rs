@@ -76,7 +76,7 @@ impl Logs {
         let new = self.new.values().filter(|(stream, _)| is_visible(stream));
         let new = new.map(|(_, record)| (1, record.bytes() as u64));
         let chunks = self.chunks().map(|chunk| {
-            let streams = chunk.streams.iter().filter(|(it, _)| is_visible(it));
+            let streams = chunk.streams.iter().filter(|(stream, _)| is_visible(stream));
             let lines: u64 = streams.map(|(_, lines)| u64::from(*lines)).sum();
             (lines, chunk.bytes * lines / chunk.lines)
         });
@@ -92,7 +92,7 @@ impl Logs {
         is_backward: bool,
         wants: impl Fn(&Labels) -> bool,
     ) -> Vec<Part<'_>> {
-        let streams = self.streams.iter().filter(|(_, it)| wants(&it.labels));
+        let streams = self.streams.iter().filter(|(_, stream)| wants(&stream.labels));
         let wanted = streams.map(|(number, stream)| (*number, Arc::clone(&stream.labels)));
         let wanted: Arc<BTreeMap<_, _>> = Arc::new(wanted.collect());
         let part = |of: (Time, Time), source| Part {
@@ -103,7 +103,7 @@ impl Logs {
             source,
         };
         let has_wanted =
-            |chunk: &&Chunk| chunk.streams.iter().any(|(it, _)| wanted.contains_key(it));
+            |chunk: &&Chunk| chunk.streams.iter().any(|(stream, _)| wanted.contains_key(stream));
         let chunks = self.chunks().filter(has_wanted);
         let chunks = chunks.map(|chunk| part(chunk.times, Source::Chunk(chunk)));
         let new = self.new.get_min().zip(self.new.get_max());
@@ -134,7 +134,7 @@ impl Logs {
         wants: impl Fn(&Line) -> bool + Sync,
         has_left: HasLeft<'_>,
     ) -> Result<Vec<Line>, SelectError> {
-        let parts = self.parts(times, is_backward, |it| !has_left() && wants_stream(it));
+        let parts = self.parts(times, is_backward, |labels| !has_left() && wants_stream(labels));
         let wants = |line: &Line| !has_left() && wants(line);
         let (mut found, mut rest, mut at_once) = (Vec::<Line>::new(), &parts[..], 1);
         while let Some(part) = rest.first() {

@@ -75,7 +75,7 @@ mod tests {
             seen.remove_repeated(&mut streams);
             !streams[0].1.is_empty()
         };
-        let others: OrdSet<_> = (1..GENERATION_LINES as u64).map(|it| (0, it)).collect();
+        let others: OrdSet<_> = (1..GENERATION_LINES as u64).map(|hash| (0, hash)).collect();
         let mut seen = Seen {
             newer: others.clone(),
             ..Seen::default()

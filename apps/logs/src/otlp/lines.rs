@@ -132,11 +132,11 @@ fn record_parts(
 /// Returns attributes as texts, under names that a query can have. The attribute `method` in a map `http` is named `http_method`.
 fn flatten(prefix: &str, attributes: Vec<KeyValue>, budget: &mut Budget) -> Result<Pairs, Refused> {
     let mut pairs = Pairs::new();
-    for KeyValue { key, value } in attributes.into_iter().filter(|it| !it.key.is_empty()) {
+    for KeyValue { key, value } in attributes.into_iter().filter(|attribute| !attribute.key.is_empty()) {
         budget.spend(size_of::<(String, String)>() + prefix.len() + key.len())?;
         let key = label_name(&key);
         let name = match prefix {
-            "" if key.starts_with(|it: char| it.is_ascii_digit()) => format!("key_{key}"),
+            "" if key.starts_with(|c: char| c.is_ascii_digit()) => format!("key_{key}"),
             _ => format!("{prefix}{key}"),
         };
         let value = value.unwrap_or_default();

@@ -194,7 +194,7 @@ impl Database {
     /// Releases unused WAL space if the database is open.
     pub fn shrink_wal(&self) {
         let file = lock(&self.open).clone();
-        if let Some(file) = file.filter(|it| wal::can_shrink(&it.stored.path)) {
+        if let Some(file) = file.filter(|file| wal::can_shrink(&file.stored.path)) {
             file.pool.if_no_snapshots(|| wal::shrink(&file.stored.path));
         }
     }
@@ -290,7 +290,7 @@ impl Database {
     pub fn reserve(self: Arc<Self>) -> Reservation {
         let pinned = Arc::default();
         let mut reservations = lock(&self.reservations);
-        reservations.retain(|it| it.strong_count() > 0);
+        reservations.retain(|reservation| reservation.strong_count() > 0);
         reservations.push(Arc::downgrade(&pinned));
         drop(reservations);
         Reservation {

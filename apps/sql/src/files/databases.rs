@@ -93,7 +93,7 @@ impl Databases {
     fn repeat(self: &Arc<Self>, name: &str, interval: Duration, work: fn(&Self)) -> io::Result<()> {
         let databases = Arc::downgrade(self);
         let repeat = move || {
-            while databases.upgrade().map(|it| work(&it)).is_some() {
+            while databases.upgrade().map(|strong| work(&strong)).is_some() {
                 thread::sleep(interval);
             }
         };
@@ -132,7 +132,7 @@ impl Databases {
         // A deleted database must not wait for the end of a long pass.
         for database in Vec::from_iter(self.all().iter().map(Arc::downgrade)) {
             let begun = Instant::now();
-            let Some(database) = database.upgrade().filter(|it| is_due(it)) else {
+            let Some(database) = database.upgrade().filter(|candidate| is_due(candidate)) else {
                 continue;
             };
             if let Err(error) = verify(&database) {
@@ -228,7 +228,7 @@ impl Common {
                 return;
             };
             drop(open);
-            if oldest.upgrade().is_some_and(|it| !it.close_if_idle()) {
+            if oldest.upgrade().is_some_and(|database| !database.close_if_idle()) {
                 lock(&self.open).push_back(oldest);
             }
         }

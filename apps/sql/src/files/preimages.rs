@@ -39,7 +39,7 @@ impl Preimages {
     /// Saves pages that are about to change. An error fails the view instead of the change.
     pub fn save(&mut self, connection: &Connection, mut numbers: impl Iterator<Item = u32>) {
         if self.failure.is_none()
-            && let Err(error) = numbers.try_for_each(|it| self.save_page(connection, it))
+            && let Err(error) = numbers.try_for_each(|number| self.save_page(connection, number))
         {
             (self.file, self.failure) = (None, Some(error));
         }

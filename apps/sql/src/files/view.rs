@@ -73,7 +73,7 @@ impl View {
         // A change saves a page before it commits, so this finds any page that was read too late.
         let original = lock(&self.preimages).get(number)?;
         let page = original.map_or(current, |page| Ok(Some(page)));
-        let page = page.and_then(|it| it.ok_or_else(|| PagesError::damaged("a page is missing")));
+        let page = page.and_then(|found| found.ok_or_else(|| PagesError::damaged("a page is missing")));
         self.file.stored.watch(page)
     }
 

@@ -62,7 +62,7 @@ pub async fn for_database(
 /// A stranger doesn't learn which names there are.
 fn open(site: &Site, name: &str, given: Option<[u8; 32]>) -> Result<Arc<Database>, Failure> {
     let found = site.service.find(name);
-    let own = found.as_ref().and_then(|(_, it)| it.settings.token);
+    let own = found.as_ref().and_then(|(_, record)| record.settings.token);
     let tokens = [own, site.options.token.as_deref().map(hash)];
     if tokens != [None, None] && !(given.is_some() && tokens.contains(&given)) {
         let text = "this database needs its token, as `authToken`";

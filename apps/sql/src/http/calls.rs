@@ -33,7 +33,7 @@ pub async fn pipeline(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let requests = Requests::Pipeline(parse(&body)?);
-    answer(&site, &database, origin.map(|it| it.0), requests).await
+    answer(&site, &database, origin.map(|extension| extension.0), requests).await
 }
 
 /// Answers one batch in many lines.
@@ -44,7 +44,7 @@ pub async fn cursor(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let requests = Requests::Cursor(parse(&body)?);
-    answer(&site, &database, origin.map(|it| it.0), requests).await
+    answer(&site, &database, origin.map(|extension| extension.0), requests).await
 }
 
 /// Reads the body of a request.
@@ -173,5 +173,5 @@ fn in_session(
     session.begin_call(call.caller.clone(), call.origin)?;
     let results = call.requests.carry_out(&mut session);
     let session = (!session.stream().is_closed).then_some(session);
-    Ok(results.into_bytes(session.and_then(|it| site.streams.put(it))))
+    Ok(results.into_bytes(session.and_then(|open| site.streams.put(open))))
 }

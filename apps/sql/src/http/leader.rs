@@ -72,7 +72,7 @@ pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -
 }
 
 fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
-    match headers.get_all(READS).iter().find(|it| *it != "stale") {
+    match headers.get_all(READS).iter().find(|value| *value != "stale") {
         None => Ok(headers.contains_key(READS)),
         Some(value) => Err(Failure::invalid(format!(
             "unknown value {value:?} for {READS}; use \"stale\", or omit the header for \
@@ -89,7 +89,7 @@ pub async fn pass_upload(
 ) -> Result<Response, Failure> {
     let leadership = *site.service.leadership.borrow();
     let is_passed = request.headers().contains_key(PASSED);
-    let Some((term, leader)) = leadership.filter(|(_, it)| *it != site.id && !is_passed) else {
+    let Some((term, leader)) = leadership.filter(|(_, id)| *id != site.id && !is_passed) else {
         return Ok(next.run(request).await);
     };
     match site.peers.send(leader, passed(request, term, 0)).await {
@@ -201,7 +201,7 @@ impl Pending {
 
     async fn later_leader(&self, term: u64) {
         let mut leadership = self.site.service.leadership.clone();
-        let is_later = leadership.wait_for(|it| it.is_some_and(|(later, _)| later > term));
+        let is_later = leadership.wait_for(|current| current.is_some_and(|(later, _)| later > term));
         if is_later.await.is_err() {
             // This replica has stopped.
             std::future::pending().await

@@ -22,26 +22,26 @@ type Series = (
 );
 
 const SERIES: [Series; 4] = [
-    ("bytes", "gauge", "The size of the database", |it| {
-        Some(it.bytes as f64)
+    ("bytes", "gauge", "The size of the database", |database| {
+        Some(database.bytes as f64)
     }),
     (
         "statements_total",
         "counter",
         "Statements that have run in it here",
-        |it| (it.statements > 0).then_some(it.statements as f64),
+        |database| (database.statements > 0).then_some(database.statements as f64),
     ),
     (
         "slowest_statement_seconds",
         "gauge",
         "The longest of them",
-        |it| it.slowest.first().map(|slow| slow.seconds),
+        |database| database.slowest.first().map(|slow| slow.seconds),
     ),
     (
         "damaged",
         "gauge",
         "It is there while the file here is damaged",
-        |it| it.damage.as_ref().map(|_| 1.0),
+        |database| database.damage.as_ref().map(|_| 1.0),
     ),
 ];
 
@@ -83,7 +83,7 @@ fn page(site: &Site) -> String {
         page += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
         for (database, value) in databases
             .iter()
-            .filter_map(|it| Some((&it.name, value(it)?)))
+            .filter_map(|database| Some((&database.name, value(database)?)))
         {
             page += &format!("{name}{{database=\"{database}\"}} {value}\n");
         }

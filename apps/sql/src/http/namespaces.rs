@@ -103,9 +103,9 @@ struct ArchiveStatus {
 /// Lists all databases.
 pub async fn list(State(site): State<Arc<Site>>) -> Result<Json<List>, Failure> {
     site.service.barrier().await?;
-    let archive = site.service.archiving.status().map(|it| ArchiveStatus {
-        behind_since: it.behind_since.map(|since| Utc(since).to_string()),
-        error: it.error,
+    let archive = site.service.archiving.status().map(|status| ArchiveStatus {
+        behind_since: status.behind_since.map(|since| Utc(since).to_string()),
+        error: status.error,
     });
     let namespaces = spawn_blocking(move || describe_all(&site.service)).await?;
     Ok(Json(List {
@@ -214,9 +214,9 @@ fn settings(site: &Site, config: Config) -> Result<NewSettings, Failure> {
         return Err(Failure::invalid("statement_timeout_ms must be at least 1"));
     }
     Ok(NewSettings {
-        bytes_max: config.max_db_size.map(|it| it.map(|size| size.0)),
+        bytes_max: config.max_db_size.map(|limit| limit.map(|size| size.0)),
         statement_ms_max: config.statement_timeout_ms,
-        token: config.token.map(|it| it.as_deref().map(access::hash)),
+        token: config.token.map(|token| token.as_deref().map(access::hash)),
     })
 }
 
@@ -230,7 +230,7 @@ fn check_token(site: &Site, token: &str) -> Result<(), Failure> {
             "this token opens all databases: take another one",
         ));
     }
-    let is_fit = token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|it| it.is_ascii_graphic());
+    let is_fit = token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|byte| byte.is_ascii_graphic());
     let text = format!("a token has at least {TOKEN_BYTES_MIN} signs of ASCII, and no space");
     is_fit.then_some(()).ok_or_else(|| Failure::invalid(text))
 }

@@ -36,7 +36,7 @@ impl Database {
     fn names(&self) -> Vec<String> {
         let (_, list) = self.with_header("GET /v1/namespaces", ("accept", "*/*"), String::new());
         let all = list["namespaces"].as_array().expect("it is a list").iter();
-        all.map(|it| it["name"].as_str().expect("a name").to_owned())
+        all.map(|database| database["name"].as_str().expect("a name").to_owned())
             .collect()
     }
 }
@@ -123,7 +123,7 @@ fn a_token_opens_only_its_own_database() {
     let database = with_login();
     assert_eq!(database.manage("ada/fork/copy", json!({})), 200);
     let statuses =
-        |call: &str| [OPERATOR, ADA, ""].map(|it| database.status(call, it, pipeline(&[])));
+        |call: &str| [OPERATOR, ADA, ""].map(|token| database.status(call, token, pipeline(&[])));
     for (call, expected) in [
         ("POST /dev/ada/v2/pipeline", [200, 200, 401]),
         ("GET /dev/ada/file", [200, 200, 401]),
@@ -175,7 +175,7 @@ fn a_database_stays_within_its_size() {
         let results = database.call_at("/dev/small", statements);
         results
             .iter()
-            .find_map(|it| it["code"].as_str().map(str::to_owned))
+            .find_map(|result| result["code"].as_str().map(str::to_owned))
     };
     let (large, full) = ("INSERT INTO t VALUES (zeroblob(9000))", Some("SQLITE_FULL"));
     assert_eq!(code(&["CREATE TABLE t (x)", large]), None);

@@ -66,7 +66,7 @@ impl Peers {
         Self {
             service,
             client: client.build(connector),
-            token: token.and_then(|it| HeaderValue::try_from(format!("Bearer {it}")).ok()),
+            token: token.and_then(|secret| HeaderValue::try_from(format!("Bearer {secret}")).ok()),
         }
     }
 
@@ -117,7 +117,7 @@ impl Peers {
             .expect("it is a path");
         request
             .headers_mut()
-            .extend(self.token.clone().map(|it| (AUTHORIZATION, it)));
+            .extend(self.token.clone().map(|token| (AUTHORIZATION, token)));
         let answer = self.send(from, request).await?;
         match answer.status().is_success() {
             true => Ok(Body::new(answer.into_body())),

@@ -70,7 +70,7 @@ pub async fn send(
     // The replica that asks may have applied an entry before this one. Without a leader, what is here may still be enough.
     drop(timeout(PATIENCE / 2, site.service.barrier()).await);
     let database = site.service.state().databases.get(id);
-    let database = database.filter(|it| it.expected().index >= index);
+    let database = database.filter(|candidate| candidate.expected().index >= index);
     let view = spawn_blocking(move || database?.open().and_then(View::open).ok()).await;
     let view = view.ok().flatten().ok_or(StatusCode::NOT_FOUND)?;
     Ok(written_by(move |out| view.write_to(out)))
@@ -87,7 +87,7 @@ async fn keep_repairing(site: Arc<Site>) {
     loop {
         let databases = Arc::clone(&site.service.state().databases);
         let mut damaged = databases.all();
-        damaged.retain(|it| it.index().is_none() && site.service.record(it).is_ok());
+        damaged.retain(|candidate| candidate.index().is_none() && site.service.record(candidate).is_ok());
         let mut is_whole = true;
         for database in damaged {
             is_whole &= repair(&site, &database).await;
@@ -102,7 +102,7 @@ async fn keep_repairing(site: Arc<Site>) {
 
 /// Returns whether another replica had the database.
 async fn repair(site: &Arc<Site>, database: &Arc<Database>) -> bool {
-    let mut others = Vec::from_iter(site.service.replica.status().members.iter().map(|it| it.id));
+    let mut others = Vec::from_iter(site.service.replica.status().members.iter().map(|member| member.id));
     others.retain(|id| *id != site.id);
     others.shuffle(&mut rand::rng());
     let (name, mut reasons) = (&database.name, String::new());

@@ -107,7 +107,7 @@ fn all_statements_of_a_call_share_the_bound_of_its_answer() {
         "SELECT zeroblob(67000000)",
         "SELECT 1",
     ]);
-    let codes = Vec::from_iter(results.iter().map(|it| it["code"].as_str()));
+    let codes = Vec::from_iter(results.iter().map(|result| result["code"].as_str()));
     assert_eq!(codes, [None, Some("RESPONSE_TOO_LARGE"), None]);
 }
 
@@ -119,7 +119,7 @@ fn a_transaction_without_room_to_wait_expires() {
         assert_eq!(code(&mut session, "BEGIN"), None);
         streams.put(session).expect("it has a transaction")
     });
-    let codes = batons.map(|baton| streams.take(&baton, 0).err().map(|it| it.code));
+    let codes = batons.map(|baton| streams.take(&baton, 0).err().map(|failure| failure.code));
     assert_eq!(codes, [None, Some("STREAM_EXPIRED")]);
 }
 
@@ -155,7 +155,7 @@ fn unknown_read_consistency_is_rejected() {
         (&["stale", "strong"], 400),
     ] {
         let request = Request::post("/v2/pipeline");
-        let request = (values.iter()).fold(request, |it, value| it.header(super::READS, *value));
+        let request = (values.iter()).fold(request, |builder, value| builder.header(super::READS, *value));
         let request = request.body(pipeline(&["SELECT 1"]).into()).unwrap();
         assert_eq!(database.answer(request).0, status, "{values:?}");
     }
@@ -184,7 +184,7 @@ fn slow_backups_make_further_ones_fail_but_do_not_block_the_operator() {
 
     let backup = |token| send(Request::get("/file"), token, String::new());
     let unread = [tenant; 4].map(backup);
-    assert!(unread.iter().all(|it| it.status() == 200));
+    assert!(unread.iter().all(|response| response.status() == 200));
     assert_eq!(backup(tenant).status(), 503);
     assert_eq!(backup(operator).status(), 200);
 }

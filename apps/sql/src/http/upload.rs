@@ -70,7 +70,7 @@ pub fn replace(
             let begun = Instant::now();
             while service.catch_up().is_err() && begun.elapsed() < PATIENCE {}
             let record = service.record(database);
-            match record.is_ok_and(|it| it.stamp.checksum == checksum) {
+            match record.is_ok_and(|current| current.stamp.checksum == checksum) {
                 true => Ok(()),
                 false => Err(failure),
             }

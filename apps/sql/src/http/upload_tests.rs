@@ -153,7 +153,7 @@ fn a_file_whose_schema_is_not_unicode_is_refused() {
     let database = Database::new();
     for table in ["t (x MARK)", "t (MARK)", "MARK (x)"] {
         let mut file = Plain::with(&format!("CREATE TABLE {table}")).bytes();
-        while let Some(at) = file.windows(4).position(|it| it == b"MARK") {
+        while let Some(at) = file.windows(4).position(|window| window == b"MARK") {
             file[at] = 0xff;
         }
         let (status, answer) = database.send("PUT", "/file", file);
@@ -256,7 +256,7 @@ fn random_write(chance: &mut StdRng) -> String {
 /// `SEEDS=1000 cargo test random_files` tries more.
 #[test]
 fn random_files_are_uploaded_written_and_restored() {
-    let seeds = std::env::var("SEEDS").map_or(25, |it| it.parse().expect("a number"));
+    let seeds = std::env::var("SEEDS").map_or(25, |count| count.parse().expect("a number"));
     // Each file replaces one of another kind.
     let database = Database::new();
     for seed in 0..seeds {
@@ -296,7 +296,7 @@ async fn an_upload_ends_before_it_fills_the_disk() {
     let file = NamedTempFile::new().expect("a file");
     let check = |length| check_room(length, Some(100), file.path());
     let refused = receive(vec![0; 101].into(), &file, check).await;
-    assert_eq!(refused.map_err(|it| it.code), Err("SQLITE_FULL"));
+    assert_eq!(refused.map_err(|failure| failure.code), Err("SQLITE_FULL"));
     assert_eq!(receive(vec![0; 100].into(), &file, check).await, Ok(()));
     assert!(check_room(u64::MAX / 2, None, file.path()).is_err());
 }

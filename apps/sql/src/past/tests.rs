@@ -76,7 +76,7 @@ impl Group {
         let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
         let shared = Arc::clone(&files);
         let factory = move || Held(Arc::clone(&shared), sender.clone());
-        let started = options_in(&dir.path().join("data")).start("sql", |it| it.start(factory));
+        let started = options_in(&dir.path().join("data")).start("sql", |builder| builder.start(factory));
         let archive = Archive::open(&format!("{}/archive", dir.path().display()));
         let mut group = Self {
             hold: None,

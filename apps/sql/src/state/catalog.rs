@@ -72,12 +72,12 @@ impl Default for Catalog {
 impl Catalog {
     /// Returns a database, unless it was deleted. Another one may have its name by now.
     pub fn get(&self, name: &str, id: u64) -> Option<Record> {
-        self.databases.get(name).copied().filter(|it| it.id == id)
+        self.databases.get(name).copied().filter(|record| record.id == id)
     }
 
     /// Returns a hash of the databases and their tokens, which decide who has access.
     pub fn access_digest(&self) -> u64 {
-        let hash = |it: &Record| xxh3_64_with_seed(&it.settings.token.unwrap_or_default(), it.id);
+        let hash = |record: &Record| xxh3_64_with_seed(&record.settings.token.unwrap_or_default(), record.id);
         self.databases.values().map(hash).fold(0, u64::wrapping_add)
     }
 }

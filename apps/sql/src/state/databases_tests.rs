@@ -91,7 +91,7 @@ fn install(index: u64, mut bytes: &[u8], to: &mut Replica) -> io::Result<()> {
 
 fn rot(path: &Path) {
     let mut bytes = fs::read(path).expect("it is there");
-    let at = bytes.windows(9).position(|it| it == b"first row");
+    let at = bytes.windows(9).position(|window| window == b"first row");
     bytes[at.expect("it has the row")] ^= 1;
     fs::write(path, bytes).expect("it is written");
 }
@@ -171,7 +171,7 @@ fn a_damaged_database_stops_only_itself_and_is_repaired_while_it_changes() {
     assert!(
         ["a", "c"]
             .iter()
-            .all(|it| follower.database(it).open().is_err())
+            .all(|name| follower.database(name).open().is_err())
     );
     assert_eq!(follower.dump_of("b"), leader.0.dump_of("b"));
 

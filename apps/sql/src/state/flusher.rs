@@ -139,14 +139,14 @@ impl Drop for Flusher {
 
 fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &Databases) {
     while lock(shared).failure.is_none() {
-        let waited = changed.wait_while(lock(shared), |it| it.next.is_none() && !it.is_closed);
+        let waited = changed.wait_while(lock(shared), |state| state.next.is_none() && !state.is_closed);
         let Some(job) = waited.unwrap_or_else(PoisonError::into_inner).next.take() else {
             return;
         };
         match flush(&job, folder, databases) {
             Ok(true) => lock(shared).durable = job.0.durable(),
             Ok(false) => {
-                let is_open = |it: &mut Shared| !it.is_closed;
+                let is_open = |state: &mut Shared| !state.is_closed;
                 let waited = changed.wait_timeout_while(lock(shared), RETRY_INTERVAL, is_open);
                 let (mut shared, _) = waited.unwrap_or_else(PoisonError::into_inner);
                 if !shared.is_closed {
@@ -168,7 +168,7 @@ fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::R
         written => written?,
     }
     // Only now no restart can need a deleted database. One with a later id comes with a later entry.
-    let kept: HashSet<u64> = state.catalog.databases.values().map(|it| it.id).collect();
+    let kept: HashSet<u64> = state.catalog.databases.values().map(|record| record.id).collect();
     databases.remove(|id| id <= state.position.0 && !kept.contains(&id));
     for path in obsolete {
         match fs::remove_file(path) {

@@ -246,13 +246,13 @@ impl Machine {
 
     fn snapshot_with(&self, inventory: Box<dyn Fn() -> Inventory + Send>) -> Snapshot {
         let catalog = lock(&self.shared.catalog).clone();
-        let find = |(name, it): (&String, &Record)| self.shared.databases.get_or_add(it.id, name);
+        let find = |(name, record): (&String, &Record)| self.shared.databases.get_or_add(record.id, name);
         let staged = self.staged.progress;
         Snapshot {
             databases: catalog
                 .databases
                 .iter()
-                .map(|it| find(it).reserve())
+                .map(|entry| find(entry).reserve())
                 .collect(),
             head: Head { catalog, staged },
             staged: self.staged.clone(),
@@ -318,7 +318,7 @@ impl RawStateMachine for Machine {
     /// The files are compared with the catalog, so this covers them, too.
     fn digest(&self) -> Option<u64> {
         let catalog = lock(&self.shared.catalog);
-        let part = |it: &Record| it.stamp.checksum.wrapping_mul(2 * it.id + 1);
+        let part = |record: &Record| record.stamp.checksum.wrapping_mul(2 * record.id + 1);
         let parts = catalog.databases.values().map(part);
         Some(parts.fold(0, u64::wrapping_add))
     }

@@ -64,7 +64,7 @@ impl Receipts {
     /// Notes that a snapshot has taken the place of entries. Any receipt may have been among them.
     pub fn note_gap(&self) {
         let mut awaited = lock(&self.0);
-        let open = awaited.values_mut().filter(|it| **it == Found::Nothing);
+        let open = awaited.values_mut().filter(|found| **found == Found::Nothing);
         open.for_each(|found| *found = Found::NoAnswer);
     }
 }

@@ -359,9 +359,9 @@ fn databases_without_a_whole_catalog_are_damage() {
     let mut bytes = fs::read(&catalog).expect("it is there");
     bytes[0] ^= 1;
     fs::write(&catalog, bytes).expect("it is written");
-    assert!(Machine::open(directory).is_err_and(|it| it.is_damage()));
+    assert!(Machine::open(directory).is_err_and(|error| error.is_damage()));
     fs::remove_file(catalog).expect("it is there");
-    assert!(Machine::open(directory).is_err_and(|it| it.is_damage()));
+    assert!(Machine::open(directory).is_err_and(|error| error.is_damage()));
 }
 
 /// Returns commands that differ from a right change in one thing each.
@@ -386,7 +386,7 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
     wrong.extend([first(31, 0), first(31, 1)]);
     for page in wrong {
         let mut change = right.clone();
-        change.pages.retain(|it| it.number != page.number);
+        change.pages.retain(|other| other.number != page.number);
         change.pages.push(page.clone());
         // The checksum fits wherever it can, so that it isn't the reason for the refusal.
         if page.content.len() == PAGE_BYTES {
@@ -522,12 +522,12 @@ fn fork_can_be_retried_after_an_io_error() {
 fn only_the_owner_can_read_the_files() {
     let files = |directory: &Path| {
         let folders = [directory.to_owned(), directory.join("databases")];
-        let files = folders.map(|it| fs::read_dir(it).expect("it is there"));
+        let files = folders.map(|folder| fs::read_dir(folder).expect("it is there"));
         Vec::from_iter(
             files
                 .into_iter()
                 .flatten()
-                .map(|it| it.expect("it is there").path()),
+                .map(|entry| entry.expect("it is there").path()),
         )
     };
     let mut replica = Replica::new().restart(|directory| {

@@ -96,7 +96,7 @@ impl Requests {
     pub fn carry_out(&self, session: &mut impl Statements) -> Results {
         match self {
             Self::Pipeline(body) => {
-                let results = body.requests.iter().map(|it| answer(session, it));
+                let results = body.requests.iter().map(|request| answer(session, request));
                 Results::Pipeline(results.collect())
             }
             Self::Cursor(body) => Results::Cursor(batch(session, &body.batch)),
@@ -115,7 +115,7 @@ fn verbs(request: &StreamRequest) -> Vec<Verb> {
 }
 
 fn verbs_of_batch(batch: &Batch) -> Vec<Verb> {
-    let texts = batch.steps.iter().filter_map(|it| it.stmt.sql.as_deref());
+    let texts = batch.steps.iter().filter_map(|step| step.stmt.sql.as_deref());
     texts.map(Verb::of).collect()
 }
 
@@ -140,7 +140,7 @@ impl Results {
             Self::Pipeline(results) => results.iter().flat_map(statement_results).collect(),
             Self::Cursor(result) => result.step_results.iter().flatten().collect(),
         };
-        let rows = statements.into_iter().flat_map(|it| &it.rows);
+        let rows = statements.into_iter().flat_map(|statement| &statement.rows);
         let values = rows.flat_map(|row| &row.values);
         values.filter_map(value::as_infinity).collect()
     }

@@ -395,7 +395,7 @@ impl Watch {
     fn has_caller_left(&self) -> bool {
         self.caller
             .as_ref()
-            .is_some_and(|it| it.strong_count() == 0)
+            .is_some_and(|caller| caller.strong_count() == 0)
     }
 
     fn is_over(&self) -> bool {

@@ -53,7 +53,7 @@ impl Counters {
     }
 
     fn changes(&self, counts: ChangeCounts) -> i64 {
-        let saved = lock(&self.0).filter(|it| it.overwritten_by == counts);
-        saved.map_or(counts.last, |it| it.changes)
+        let saved = lock(&self.0).filter(|saved| saved.overwritten_by == counts);
+        saved.map_or(counts.last, |saved| saved.changes)
     }
 }

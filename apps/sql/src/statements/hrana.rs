@@ -300,8 +300,8 @@ fn holds(condition: &BatchCond, result: &BatchResult, session: &impl Statements)
             matches!(result.step_errors.get(*step as usize), Some(Some(_)))
         }
         BatchCond::Not { cond } => !holds(cond, result, session),
-        BatchCond::And(list) => list.conds.iter().all(|it| holds(it, result, session)),
-        BatchCond::Or(list) => list.conds.iter().any(|it| holds(it, result, session)),
+        BatchCond::And(list) => list.conds.iter().all(|inner| holds(inner, result, session)),
+        BatchCond::Or(list) => list.conds.iter().any(|inner| holds(inner, result, session)),
         BatchCond::IsAutocommit {} => session.is_autocommit(),
     }
 }

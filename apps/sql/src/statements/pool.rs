@@ -41,7 +41,7 @@ impl Pool {
     /// Those of SQLite.
     pub fn take(&self, file: &OpenFile, role: Role) -> rusqlite::Result<Client> {
         let version = file.schema_version();
-        let is_fit = |it: &Client| it.watched.is_usual_at(version) && it.age() < AGE_MAX;
+        let is_fit = |client: &Client| client.watched.is_usual_at(version) && client.age() < AGE_MAX;
         let idle = lock(self.of(role)).pop();
         if let Some(client) = idle.filter(is_fit) {
             return Ok(client);
@@ -62,7 +62,7 @@ impl Pool {
     pub fn abort_readers(&self, age: Duration) {
         let all = lock(&self.all_readers).clone();
         for (connection, watched) in all {
-            if watched.upgrade().is_some_and(|it| it.abort_if_older(age))
+            if watched.upgrade().is_some_and(|watch| watch.abort_if_older(age))
                 && let Some(connection) = connection.upgrade()
                 && let Ok(connection) = connection.try_lock()
             {
@@ -75,10 +75,10 @@ impl Pool {
     /// a snapshot until `work` returns.
     pub fn if_no_snapshots(&self, work: impl FnOnce()) {
         let all = lock(&self.all_readers);
-        let connections = Vec::from_iter(all.iter().filter_map(|(it, _)| it.upgrade()));
+        let connections = Vec::from_iter(all.iter().filter_map(|(weak, _)| weak.upgrade()));
         let idle = connections
             .iter()
-            .map(|connection| connection.try_lock().ok().filter(|it| !has_snapshot(it)));
+            .map(|connection| connection.try_lock().ok().filter(|guard| !has_snapshot(guard)));
         if let Some(_guards) = idle.collect::<Option<Vec<_>>>() {
             work();
         }

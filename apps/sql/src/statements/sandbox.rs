@@ -147,5 +147,5 @@ fn is_allowed_pragma(name: &str, value: Option<&str>) -> bool {
 }
 
 fn has(names: &[&str], name: &str) -> bool {
-    names.iter().any(|it| it.eq_ignore_ascii_case(name))
+    names.iter().any(|listed| listed.eq_ignore_ascii_case(name))
 }

@@ -187,7 +187,7 @@ impl Session {
         let prepare = || self.client.watched.prepare(connection, sql).map(Some);
         let prepared = self.prepare(connection, prepare);
         Ok(prepared
-            .map_err(|it| it.suspect(&self.file))?
+            .map_err(|failure| failure.suspect(&self.file))?
             .expect("there is one"))
     }
 

@@ -140,7 +140,7 @@ impl Database {
         let (_, answer) = self.send("POST", &path, pipeline(statements));
         let answer: Value = serde_json::from_slice(&answer).expect("it is JSON");
         let results = answer["results"].as_array().expect("it has results");
-        let inner = |it: &Value| it.get("error").unwrap_or(&it["response"]["result"]).clone();
+        let inner = |result: &Value| result.get("error").unwrap_or(&result["response"]["result"]).clone();
         results.iter().map(inner).collect()
     }
 }
@@ -416,7 +416,7 @@ fn an_explained_statement_is_not_carried_out() {
         "BEGIN TRANSACTION READONLY",
         "EXPLAIN DELETE FROM t",
     ]);
-    assert!(results.iter().all(|it| it["code"].is_null()), "{results:?}");
+    assert!(results.iter().all(|result| result["code"].is_null()), "{results:?}");
     assert_eq!(results[2]["affected_row_count"], 0);
     assert_eq!(database.rows(), [1]);
 }
@@ -430,7 +430,7 @@ fn a_page_that_rots_while_the_replica_runs_is_no_fault_of_the_statement() {
         .execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")
         .expect("it is written");
     let file = std::fs::File::options().write(true).open(path);
-    let rotted = file.and_then(|it| it.write_all_at(&[7; 100], 4096));
+    let rotted = file.and_then(|file| file.write_all_at(&[7; 100], 4096));
     rotted.expect("it is written");
     let read = code(&mut database.session(), "SELECT x FROM t");
     assert_eq!(read, Some("DATABASE_DAMAGED"));
@@ -445,5 +445,5 @@ fn idle_transaction_does_not_survive_its_state_machine() {
     let baton = streams.put(session).unwrap();
     database.service.replica.stop().wait().unwrap();
     let resumed = streams.take(&baton, database.default().id);
-    assert_eq!(resumed.err().map(|it| it.code), Some("STREAM_EXPIRED"));
+    assert_eq!(resumed.err().map(|failure| failure.code), Some("STREAM_EXPIRED"));
 }

@@ -152,7 +152,7 @@ impl Guest<'_> {
     }
 
     fn after_statement(&mut self, failure: Option<&Failure>) {
-        let is_interrupted = failure.is_some_and(|it| it.code == "SQLITE_INTERRUPT");
+        let is_interrupted = failure.is_some_and(|failure| failure.code == "SQLITE_INTERRUPT");
         let is_taken_back = self.shared.connection.is_autocommit();
         if is_interrupted && !self.shared.is_alone {
             self.leave(Exit::Alone);
@@ -161,7 +161,7 @@ impl Guest<'_> {
             self.leave(Exit::Session);
         } else if !self.in_transaction {
             // `OR FAIL` keeps the rows before the failing one.
-            match failure.is_none_or(|it| it.is_constraint) {
+            match failure.is_none_or(|failure| failure.is_constraint) {
                 true => self.commit(),
                 false => self.roll_back(),
             }

@@ -40,9 +40,9 @@ impl Statistics {
 
     fn note(&self, sql: &str, seconds: f64) {
         let mut slowest = lock(&self.slowest);
-        let place = slowest.partition_point(|it| it.seconds >= seconds);
-        if place < SLOWEST.0 && slowest[..place].iter().all(|it| it.sql != sql) {
-            slowest.retain(|it| it.sql != sql);
+        let place = slowest.partition_point(|slow| slow.seconds >= seconds);
+        if place < SLOWEST.0 && slowest[..place].iter().all(|slow| slow.sql != sql) {
+            slowest.retain(|slow| slow.sql != sql);
             let sql = sql.to_owned();
             slowest.insert(place, Slow { sql, seconds });
             slowest.truncate(SLOWEST.0);

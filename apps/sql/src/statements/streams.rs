@@ -70,7 +70,7 @@ impl Streams {
     pub fn take(&self, baton: &str, database: u64) -> Result<Session, Failure> {
         let waiting = lock(&self.waiting).remove(baton);
         // The caller's token was checked for this database only.
-        let waiting = waiting.filter(|it| it.session.database.id == database && it.is_current());
+        let waiting = waiting.filter(|stream| stream.session.database.id == database && stream.is_current());
         let waiting = waiting.ok_or_else(|| {
             let text = "the stream has ended, as its client was away for too long, too many were open, or another replica leads now; \
                         what it had not committed was taken back";
@@ -92,7 +92,7 @@ impl Streams {
         // One database never takes more places than it leaves to the others.
         let own = waiting
             .values()
-            .filter(|it| it.session.database.id == session.database.id);
+            .filter(|stream| stream.session.database.id == session.database.id);
         if own.count() < self.count_max - waiting.len() {
             waiting.insert(baton.clone(), Waiting { session, since });
         }

@@ -36,7 +36,7 @@ pub fn bind(statement: &mut Statement<'_>, request: &Stmt) -> Result<(), Failure
 /// Clients may leave out the sign before the name.
 fn named<'a>(request: &'a Stmt, name: &str) -> Option<&'a Value> {
     let mut named = request.named_args.iter();
-    let argument = named.find(|it| it.name == name || it.name == name[1..])?;
+    let argument = named.find(|argument| argument.name == name || argument.name == name[1..])?;
     Some(&argument.value)
 }
 

@@ -88,7 +88,7 @@ fn stored_values(database: &Database) -> Vec<Value> {
 #[test]
 fn values_round_trip_through_every_endpoint() {
     let (database, mut rng) = (Database::new(), StdRng::seed_from_u64(1));
-    for (endpoint, is_named) in ENDPOINTS.iter().flat_map(|it| [(it, false), (it, true)]) {
+    for (endpoint, is_named) in ENDPOINTS.iter().flat_map(|endpoint| [(endpoint, false), (endpoint, true)]) {
         let mut sent = edge_cases();
         sent.extend((0..500).map(|_| random_value(&mut rng)));
         execute(&database, endpoint, r#"{"sql":"DELETE FROM t"}"#);

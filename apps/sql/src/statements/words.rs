@@ -63,7 +63,7 @@ pub fn is_read_only_begin(sql: &str) -> bool {
         && words
             .iter()
             .zip(expected)
-            .all(|(word, it)| is_one_of(word, &[it]))
+            .all(|(word, keyword)| is_one_of(word, &[keyword]))
 }
 
 /// The first word is empty if the text begins with a sign.

@@ -92,7 +92,7 @@ impl Queue {
     /// Takes out the next call if it fits. Calls whose clients have left are dropped.
     fn next_if(&self, fits: impl FnOnce(&mut Waiting) -> bool) -> Option<Waiting> {
         let waiting = &mut lock(&self.0).waiting;
-        while waiting.pop_front_if(|it| it.outcome.is_closed()).is_some() {}
+        while waiting.pop_front_if(|queued| queued.outcome.is_closed()).is_some() {}
         waiting.pop_front_if(fits)
     }
 
@@ -147,7 +147,7 @@ impl Writer {
                 let waiting = std::mem::take(&mut lock(&queue.0).waiting);
                 waiting
                     .into_iter()
-                    .for_each(|it| it.end(Err(failure.clone())));
+                    .for_each(|queued| queued.end(Err(failure.clone())));
             }
         }
     }
@@ -179,7 +179,7 @@ impl Writer {
             }
             Ending::TakenBack => self.run_again(calls, |_| {}),
             // One of them may be the cause.
-            Ending::Failed(_) if calls.len() > 1 => self.run_again(calls, |it| it.is_alone = true),
+            Ending::Failed(_) if calls.len() > 1 => self.run_again(calls, |queued| queued.is_alone = true),
             Ending::Failed(failure) => self.answer(calls, &Err(failure)),
         }
     }
@@ -220,7 +220,7 @@ impl Writer {
     fn run_calls(&self, mut shared: SharedTransaction<'_>, group: &mut Group) {
         let (queue, begun) = (&self.database.traffic.writes, Instant::now());
         let mut next = queue.next_if(|_| true);
-        shared.is_alone = next.as_ref().is_some_and(|it| it.is_alone) || queue.count() == 0;
+        shared.is_alone = next.as_ref().is_some_and(|queued| queued.is_alone) || queue.count() == 0;
         while let Some(waiting) = next {
             let term = waiting.call.origin.term;
             match shared.run(&waiting.call) {
@@ -230,7 +230,7 @@ impl Writer {
             if shared.is_alone || shared.connection.is_autocommit() || begun.elapsed() > JOINING {
                 return;
             }
-            next = queue.next_if(|it| !it.is_alone && it.call.origin.term == term);
+            next = queue.next_if(|queued| !queued.is_alone && queued.call.origin.term == term);
         }
     }
 
@@ -260,7 +260,7 @@ impl Writer {
 
     fn answer(&self, calls: Vec<(Waiting, Answer)>, outcome: &Result<(), Failure>) {
         let is_overtaken = *outcome == Err(Failure::overtaken());
-        let may_repeat = |it: &(Waiting, Answer)| is_overtaken && it.0.conflicts < CONFLICTS_MAX;
+        let may_repeat = |entry: &(Waiting, Answer)| is_overtaken && entry.0.conflicts < CONFLICTS_MAX;
         let (again, ended): (Vec<_>, _) = calls.into_iter().partition(may_repeat);
         self.run_again(again, |call| call.conflicts += 1);
         for (call, answer) in ended {

@@ -30,7 +30,7 @@ impl Database {
             Vec::from_iter(
                 clients
                     .into_iter()
-                    .map(|it| it.join().expect("it is answered")),
+                    .map(|client| client.join().expect("it is answered")),
             )
         });
         (results, commits() - before)
@@ -45,7 +45,7 @@ impl Database {
 fn codes(calls: &[Vec<Value>]) -> Vec<Option<&str>> {
     let code = calls
         .iter()
-        .map(|results| results.iter().find_map(|it| it["code"].as_str()));
+        .map(|results| results.iter().find_map(|result| result["code"].as_str()));
     code.collect()
 }
 

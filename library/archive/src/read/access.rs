@@ -53,7 +53,7 @@ impl Bucket {
     /// Returns the same branch for all members that are restored to the same state.
     pub fn derive_branch(&self, origin: &Origin, revision: u64, headroom: u64) -> Result<Branch> {
         // The ends of the histories are left out, because they may advance between two restores.
-        let starts = self.histories()?.into_iter().map(|it| it.revision);
+        let starts = self.histories()?.into_iter().map(|history| history.revision);
         let revision = starts.fold(revision, u64::max).saturating_add(headroom);
         let state = vec![origin.history.0, origin.index, origin.members, revision];
         let mut id = [0; 8];

@@ -40,7 +40,7 @@ impl Candidate {
             return false;
         };
         match *wanted {
-            Moment::Newest => !all.iter().any(|it| it.supersedes(self, now)),
+            Moment::Newest => !all.iter().any(|other| other.supersedes(self, now)),
             Moment::Revision(wanted, _) => (first.revision..=self.end.revision).contains(&wanted),
             _ => self.translate(wanted) != Translation::Outside,
         }
@@ -74,8 +74,8 @@ impl Candidate {
         };
         let mut snapshots = self.snapshots.iter().copied();
         let snapshot = match (*wanted, time) {
-            (_, Some(time)) => snapshots.rfind(|it| it.time <= time),
-            (Moment::Revision(wanted, _), _) => snapshots.rfind(|it| it.revision <= wanted),
+            (_, Some(time)) => snapshots.rfind(|snapshot| snapshot.time <= time),
+            (Moment::Revision(wanted, _), _) => snapshots.rfind(|snapshot| snapshot.revision <= wanted),
             _ => Some(self.newest_snapshot(since)),
         };
         let missing = || ArchiveError::NoSuchMoment("no snapshot precedes it".into());
@@ -91,7 +91,7 @@ impl Candidate {
     fn newest_snapshot(&self, since: Option<SystemTime>) -> SnapshotName {
         let mut newest = self.snapshots[self.snapshots.len() - 1];
         for earlier in self.snapshots.iter().rev() {
-            let is_too_new = since.is_some_and(|it| it < self.clock.at(newest.time));
+            let is_too_new = since.is_some_and(|time| time < self.clock.at(newest.time));
             if is_too_new && earlier.segment >= self.end.run {
                 newest = *earlier;
             }
@@ -108,7 +108,7 @@ impl Candidate {
     /// `other`, which has not run since.
     fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
         let origin = self.end.history.origin.as_ref();
-        origin.is_some_and(|it| it.history == other.id && it.index >= other.end.last.0.index)
+        origin.is_some_and(|source| source.history == other.id && source.index >= other.end.last.0.index)
             && self.was_restored_after(other, now)
             && !self.snapshots.is_empty()
     }

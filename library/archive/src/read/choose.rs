@@ -37,7 +37,7 @@ impl Archive {
             let all = self.candidates(&histories, wanted)?;
             match self.meant(&all, wanted, now)[..] {
                 [one] => return one.start(wanted, self.since),
-                [] if all.iter().any(|it| it.will_reach(wanted, now)) => {}
+                [] if all.iter().any(|candidate| candidate.will_reach(wanted, now)) => {}
                 [] => return Err(self.no_such_moment(&all, wanted)),
                 // Only one remains if the others stay silent a little longer.
                 _ if self.meant(&all, wanted, now + WAIT_MAX).len() == 1 => {}
@@ -54,11 +54,11 @@ impl Archive {
         wanted: &Moment<M>,
         now: SystemTime,
     ) -> Vec<&'a Candidate> {
-        let having = Vec::from_iter(all.iter().filter(|it| it.has(wanted, all, now)));
+        let having = Vec::from_iter(all.iter().filter(|candidate| candidate.has(wanted, all, now)));
         let [one] = having[..] else {
             return having;
         };
-        let is_meant = |it: &&Candidate| it.id == one.id || self.rivals(it, one, wanted, now);
+        let is_meant = |candidate: &&Candidate| candidate.id == one.id || self.rivals(candidate, one, wanted, now);
         all.iter().filter(is_meant).collect()
     }
 
@@ -89,7 +89,7 @@ impl Archive {
             .as_ref()
             .ok_or(ArchiveError::NotRestored(begun.id))?;
         let from = self.candidate(origin.history)?;
-        let from = from.filter(|it| it.snapshots.contains(&origin.snapshot));
+        let from = from.filter(|candidate| candidate.snapshots.contains(&origin.snapshot));
         let gone = || ArchiveError::NoSuchMoment("the history's origin is no longer kept".into());
         Ok(Choice {
             from: from.ok_or_else(gone)?,
@@ -101,10 +101,10 @@ impl Archive {
 
     fn candidates<M>(&self, histories: &[History], wanted: &Moment<M>) -> Result<Vec<Candidate>> {
         let only = self.only.map(|id| find(histories, id)).transpose()?;
-        let cluster = self.cluster.map(|it| ancestor(histories, it, wanted));
+        let cluster = self.cluster.map(|id| ancestor(histories, id, wanted));
         let mut candidates = Vec::new();
         for history in only.map_or(histories, std::slice::from_ref) {
-            if cluster.is_none_or(|it| it == history.cluster) {
+            if cluster.is_none_or(|id| id == history.cluster) {
                 candidates.extend(self.candidate(history.id)?);
             }
         }
@@ -114,7 +114,7 @@ impl Archive {
     fn candidate(&self, id: HistoryId) -> Result<Option<Candidate>> {
         // In this order, the end is not before a snapshot, though the group may be writing.
         let mut snapshots = self.bucket.snapshots(id)?;
-        snapshots.retain(|it| self.before.is_none_or(|before| *it < before));
+        snapshots.retain(|snapshot| self.before.is_none_or(|before| *snapshot < before));
         let Some(end) = self.bucket.end(id)? else {
             return Ok(None);
         };
@@ -127,7 +127,7 @@ impl Archive {
     }
 
     fn ambiguous(&self, candidates: &[&Candidate]) -> ArchiveError {
-        let histories = candidates.iter().map(|it| &it.end.history);
+        let histories = candidates.iter().map(|candidate| &candidate.end.history);
         match self.overviews(histories) {
             Ok(contents) => ArchiveError::Ambiguous(contents),
             Err(error) => error,
@@ -141,9 +141,9 @@ impl Archive {
             true => moment(time),
             false => of.clock.at(time),
         };
-        let spans = all.iter().filter_map(|it| {
-            let first = it.snapshots.first()?.time;
-            Some((shown(it, first), shown(it, it.end.until)))
+        let spans = all.iter().filter_map(|candidate| {
+            let first = candidate.snapshots.first()?.time;
+            Some((shown(candidate, first), shown(candidate, candidate.end.until)))
         });
         let Some((first, last)) = spans.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) else {
             return ArchiveError::Empty(self.bucket.url.to_string());
@@ -158,7 +158,7 @@ impl Archive {
             let now = (self.wall)();
             let cause = if time > now {
                 "that time is in the future, and a time without a zone is in UTC"
-            } else if all.iter().any(|it| now < it.overdue_at()) {
+            } else if all.iter().any(|candidate| now < candidate.overdue_at()) {
                 "if the cluster is still running, try again after its --archive-max-lag has passed"
             } else {
                 "the cluster has archived nothing since then"
@@ -173,20 +173,20 @@ impl Archive {
 }
 
 fn find(histories: &[History], id: HistoryId) -> Result<&History> {
-    let found = histories.iter().find(|it| it.id == id);
+    let found = histories.iter().find(|history| history.id == id);
     found.ok_or(ArchiveError::NoSuchHistory(id))
 }
 
 /// Returns the cluster that stands for this one at a moment: itself, or the one from which it was restored later.
 fn ancestor<M>(histories: &[History], mut cluster: u64, wanted: &Moment<M>) -> u64 {
-    let is_later = |it: &&History| match *wanted {
-        Moment::At(time) | Moment::ClusterTime(time) => nanos(time) < it.opened,
+    let is_later = |history: &&History| match *wanted {
+        Moment::At(time) | Moment::ClusterTime(time) => nanos(time) < history.opened,
         _ => false,
     };
     for history in histories.iter().rev().filter(is_later) {
         let origin = (history.origin.as_ref()).filter(|_| history.cluster == cluster);
-        let origin = origin.and_then(|it| histories.iter().find(|other| other.id == it.history));
-        cluster = origin.map_or(cluster, |it| it.cluster);
+        let origin = origin.and_then(|source| histories.iter().find(|other| other.id == source.history));
+        cluster = origin.map_or(cluster, |source| source.cluster);
     }
     cluster
 }

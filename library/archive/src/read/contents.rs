@@ -67,7 +67,7 @@ impl Archive {
         &self,
         histories: impl Iterator<Item = &'a History>,
     ) -> Result<Contents> {
-        let overviews = histories.map(|it| self.overview(it));
+        let overviews = histories.map(|history| self.overview(history));
         overviews.collect::<Result<_>>().map(Contents)
     }
 
@@ -77,7 +77,7 @@ impl Archive {
         let latest = self
             .bucket
             .end(id)?
-            .map_or_else(Sample::default, |it| it.clock);
+            .map_or_else(Sample::default, |end| end.clock);
         let clock = WallClock::new(self.bucket.samples(id)?, latest);
         let (mut spans, mut ends_with_gap) = (Vec::new(), false);
         for run in runs {
@@ -92,12 +92,12 @@ impl Archive {
             origin: history
                 .origin
                 .as_ref()
-                .map(|it| (it.history, moment(it.time))),
+                .map(|origin| (origin.history, moment(origin.time))),
             ends_with_gap: ends_with_gap && !spans.is_empty(),
             spans,
             clock_jumps: clock.jumps(),
             snapshots: snapshots.len(),
-            bytes: log_bytes + parts.iter().map(|it| it.size).sum::<u64>(),
+            bytes: log_bytes + parts.iter().map(|object| object.size).sum::<u64>(),
         })
     }
 
@@ -110,7 +110,7 @@ impl Archive {
             .chunks(LISTED_MAX)
         {
             let objects = self.bucket.list_all(hours)?.concat();
-            bytes += objects.iter().map(|it| it.size).sum::<u64>();
+            bytes += objects.iter().map(|object| object.size).sum::<u64>();
             for name in crate::catalog::parsed(&objects, SegmentName::parse) {
                 let before = runs.pop_if(|run| run.end().number + 1 == name.number);
                 runs.push(before.map_or(name, |run| *run.start())..=name);
@@ -128,12 +128,12 @@ impl Archive {
         clock: &WallClock,
     ) -> Result<Option<(Span, bool)>> {
         let numbers = run.start().number..=run.end().number;
-        let Some(first) = snapshots.iter().find(|it| numbers.contains(&it.segment)) else {
+        let Some(first) = snapshots.iter().find(|snapshot| numbers.contains(&snapshot.segment)) else {
             return Ok(None);
         };
         let whole = |segment| match self.bucket.end_of(history, segment) {
             Err(ArchiveError::Damaged { .. }) => Ok(None),
-            end => end.map(|end| Some(end).filter(|it| !it.is_gap())),
+            end => end.map(|end| Some(end).filter(|last| !last.is_gap())),
         };
         let (end, is_cut) = match whole(*run.end())? {
             Some(end) => (Some(end), false),
@@ -158,13 +158,13 @@ impl Archive {
         for hour in hours
             .iter()
             .rev()
-            .filter(|it| **it <= segment.folder(history))
+            .filter(|folder| **folder <= segment.folder(history))
         {
             if let Some(before) = self
                 .bucket
                 .segments(hour)?
                 .into_iter()
-                .rfind(|it| *it < segment)
+                .rfind(|name| *name < segment)
             {
                 return Ok(Some(before));
             }
@@ -175,7 +175,7 @@ impl Archive {
 
 impl fmt::Display for Contents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|it| it.fmt(f))
+        self.0.iter().try_for_each(|overview| overview.fmt(f))
     }
 }
 

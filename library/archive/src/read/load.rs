@@ -20,7 +20,7 @@ impl Bucket {
         from: &Candidate,
         newest: SnapshotName,
     ) -> Result<(Replay<M>, SegmentName, SnapshotName)> {
-        let snapshots = from.snapshots.iter().rev().filter(|it| **it <= newest);
+        let snapshots = from.snapshots.iter().rev().filter(|name| **name <= newest);
         let mut corruption = None;
         for snapshot in snapshots {
             if let Some(error) = &corruption {

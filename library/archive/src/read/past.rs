@@ -80,7 +80,7 @@ impl<M: RawStateMachine> Past<M> {
                 if begun
                     .origin
                     .as_ref()
-                    .is_some_and(|it| it.members == members) =>
+                    .is_some_and(|origin| origin.members == members) =>
             {
                 Ok(begun.branch())
             }

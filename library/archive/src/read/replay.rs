@@ -51,7 +51,7 @@ impl Archive {
             begun,
             time,
         } = self.choose(&wanted)?;
-        let origin = begun.as_ref().and_then(|it| it.origin.as_ref());
+        let origin = begun.as_ref().and_then(|history| history.origin.as_ref());
         let goal = match (wanted, origin, time) {
             (_, Some(origin), _) => Goal::Index(origin.index),
             (_, _, Some(time)) => Goal::Time(time),
@@ -126,7 +126,7 @@ fn follow<M: RawStateMachine>(
         };
         let applied = replay.position().index;
         let mut is_reached = false;
-        for entry in entries.iter().filter(|it| it.position.index > applied) {
+        for entry in entries.iter().filter(|entry| entry.position.index > applied) {
             is_reached = goal.is_before(entry, replay);
             if is_reached {
                 break;
@@ -144,11 +144,11 @@ fn gap(history: &Candidate, missing: SegmentName) -> ArchiveError {
     let next = history
         .snapshots
         .iter()
-        .find(|it| it.segment > missing.number);
+        .find(|snapshot| snapshot.segment > missing.number);
     ArchiveError::Gap {
         history: history.id,
         after: history.clock.at(missing.from),
-        until: next.map(|it| history.clock.at(it.time)),
+        until: next.map(|snapshot| history.clock.at(snapshot.time)),
     }
 }
 
@@ -230,8 +230,8 @@ impl<'a> Segments<'a> {
             self.fetch()?;
         }
         let segment = self.fetched.pop_front().transpose()?;
-        let segment = segment.filter(|it| it.end.name == self.expected && !it.end.is_gap());
-        Ok(segment.inspect(|it| self.expected = it.end.next()))
+        let segment = segment.filter(|found| found.end.name == self.expected && !found.end.is_gap());
+        Ok(segment.inspect(|found| self.expected = found.end.next()))
     }
 
     fn fetch(&mut self) -> Result<()> {
@@ -240,10 +240,10 @@ impl<'a> Segments<'a> {
                 return Ok(());
             };
             self.listed = self.bucket.segments(&hour)?.into();
-            self.listed.retain(|it| *it >= self.expected);
+            self.listed.retain(|name| *name >= self.expected);
         }
         let some = self.listed.drain(..self.listed.len().min(FETCHED_MAX));
-        let names: Vec<String> = some.map(|it| it.path(self.history)).collect();
+        let names: Vec<String> = some.map(|name| name.path(self.history)).collect();
         let contents = names.iter().zip(self.bucket.get_all(&names)?);
         self.fetched = contents
             .map(|(name, content)| decode(name, content?))

@@ -12,12 +12,12 @@ fn leader_and_follower() -> [Replica<List>; 2] {
         let builder = Replica::builder(id).members([(1, "1"), (2, "2")]);
         let builder = builder.cluster(hub.link(id)).storage(MemoryStorage::new());
         let started = builder
-            .options(|it| it.timeout = TIMEOUT)
+            .options(|options| options.timeout = TIMEOUT)
             .start(List::default);
         started.expect("start")
     });
     replicas[0].propose("first".into()).wait().expect("propose");
-    replicas.sort_by_key(|it| it.status().state != State::Leader);
+    replicas.sort_by_key(|replica| replica.status().state != State::Leader);
     replicas
 }
 
@@ -78,7 +78,7 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
         while_leading(&leader, &follower.replica, "the follower's report", || {
             follower.write("write");
             let status = follower.archiver.status();
-            let names_url = status.error.is_some_and(|it| it.contains("--archive-url"));
+            let names_url = status.error.is_some_and(|error| error.contains("--archive-url"));
             status.behind_since.is_some() == is_behind && names_url == is_behind
         });
     }

@@ -8,13 +8,13 @@ use super::*;
 use crate::HistoryId;
 
 fn ids(archive: &Archive) -> Vec<HistoryId> {
-    Vec::from_iter(archive.contents().unwrap().0.iter().map(|it| it.id))
+    Vec::from_iter(archive.contents().unwrap().0.iter().map(|overview| overview.id))
 }
 
 /// Returns the histories that a replay asks the user to choose from.
 fn choices(archive: &Archive, moment: Moment<List>) -> Vec<HistoryId> {
     match replay(archive, moment) {
-        Err(ArchiveError::Ambiguous(listed)) => listed.0.iter().map(|it| it.id).collect(),
+        Err(ArchiveError::Ambiguous(listed)) => listed.0.iter().map(|overview| overview.id).collect(),
         other => panic!("{other:?}"),
     }
 }

@@ -27,7 +27,7 @@ fn time_is_translated_after_wall_clock_jumps_forward() {
     let written = member.write("precious");
     let (expected, margin) = (member.list(), Duration::from_millis(250));
     until("the margin", || {
-        written.elapsed().is_ok_and(|it| it > 2 * margin)
+        written.elapsed().is_ok_and(|elapsed| elapsed > 2 * margin)
     });
     member.archive("mistake");
     let time = written + margin + HOUR;

@@ -15,13 +15,13 @@ fn goes_on_after(fault: Fault, error: Option<&str>) {
     until("the status to tell", || {
         member.write("more");
         let status = member.archiver.status();
-        let says = |error| status.error.as_ref().is_some_and(|it| it.contains(error));
+        let says = |error| status.error.as_ref().is_some_and(|message| message.contains(error));
         status.behind_since.is_some_and(|since| since >= before) && error.is_none_or(says)
     });
     store.fail(Fault::None);
     let all = member.list();
     until("it to go on", || {
-        replay(&archive, Moment::Newest).is_ok_and(|it| it == all)
+        replay(&archive, Moment::Newest).is_ok_and(|list| list == all)
     });
     until("the status to tell", || {
         member.archiver.status().behind_since.is_none()
@@ -158,7 +158,7 @@ fn a_bucket_that_disappears_costs_no_write_and_is_filled_again() {
         store.fail(fault);
         archive
             .bucket
-            .delete(objects.into_iter().map(|it| it.location.into()))
+            .delete(objects.into_iter().map(|object| object.location.into()))
             .expect("they go");
         until("the status to tell", || {
             member.write("during");
@@ -167,7 +167,7 @@ fn a_bucket_that_disappears_costs_no_write_and_is_filled_again() {
         store.fail(Fault::None);
         let all = member.list();
         until("it to go on", || {
-            replay(&archive, Moment::Newest).is_ok_and(|it| it == all)
+            replay(&archive, Moment::Newest).is_ok_and(|list| list == all)
         });
     }
 }

@@ -14,7 +14,7 @@ fn histories(archive: &Archive) -> Vec<HistoryId> {
         .expect("it is listed")
         .0
         .iter()
-        .map(|it| it.id)
+        .map(|overview| overview.id)
         .collect()
 }
 
@@ -45,7 +45,7 @@ fn one_moment_is_restored_twice_and_all_three_groups_archive_on() {
             member.replica.status().cluster_id
         );
         member.archive(name);
-        let commands: Vec<Bytes> = member.list().0.into_iter().map(|it| it.1).collect();
+        let commands: Vec<Bytes> = member.list().0.into_iter().map(|entry| entry.1).collect();
         assert_eq!(commands, ["good", name]);
         groups.push(member);
     }
@@ -96,7 +96,7 @@ fn the_other_members_are_restored_by_the_history_of_the_first() {
         let builder = Replica::builder(id)
             .members(members)
             .cluster(hub.link(id))
-            .options(|it| it.timeout = TIMEOUT);
+            .options(|options| options.timeout = TIMEOUT);
         Member::start(
             builder.data_dir(dir.path().join(id.to_string())),
             &archive,
@@ -118,7 +118,7 @@ fn revisions_go_on_above_those_of_all_histories_also_if_they_are_opened_at_once(
     }
     let mut revisions = std::thread::scope(|scope| {
         let opening = [(); 8].map(|()| scope.spawn(|| archive.open_history(1, 100)));
-        opening.map(|it| it.join().expect("it ends").expect("it is opened").revision)
+        opening.map(|thread| thread.join().expect("it ends").expect("it is opened").revision)
     });
     revisions.sort();
     assert_eq!(revisions, [103, 203, 303, 403, 503, 603, 703, 803]);
@@ -149,7 +149,7 @@ fn a_wiped_group_with_the_same_cluster_id_opens_a_history_of_its_own() {
     assert_eq!(new.replica.status().cluster_id, cluster);
     let found: Vec<List> = histories(&archive)
         .into_iter()
-        .map(|it| newest_of(&archive, it))
+        .map(|id| newest_of(&archive, id))
         .collect();
     assert_eq!(found, [list, new.list()]);
 }
@@ -157,7 +157,7 @@ fn a_wiped_group_with_the_same_cluster_id_opens_a_history_of_its_own() {
 #[test]
 fn two_copies_of_a_group_that_write_at_once_never_mix() {
     let ((store, archive), dir) = (archive(), tempfile::tempdir().expect("it is made"));
-    let dirs = ["one", "other"].map(|it| dir.path().join(it));
+    let dirs = ["one", "other"].map(|name| dir.path().join(name));
     let start = |dir: &Path| Member::start(alone().data_dir(dir), &archive, QUICK);
     let original = start(&dirs[0]).flushed();
     original.archive("common");
@@ -173,11 +173,11 @@ fn two_copies_of_a_group_that_write_at_once_never_mix() {
 
     // Both find the end of the history in their logs, and then want to write the same segment.
     store.fail(store::Fault::Slow);
-    let copies = dirs.each_ref().map(|it| start(it));
+    let copies = dirs.each_ref().map(|copy_dir| start(copy_dir));
     until("both to take over", || {
         copies
             .iter()
-            .all(|it| it.archiver.status().last_snapshot.is_some())
+            .all(|copy| copy.archiver.status().last_snapshot.is_some())
     });
     store.fail(store::Fault::None);
     for round in 0..5 {
@@ -187,11 +187,11 @@ fn two_copies_of_a_group_that_write_at_once_never_mix() {
 
     let found: Vec<List> = histories(&archive)
         .into_iter()
-        .map(|it| newest_of(&archive, it))
+        .map(|id| newest_of(&archive, id))
         .collect();
     assert_eq!(found.len(), 2);
     assert!(
-        copies.iter().all(|it| found.contains(&it.list())),
+        copies.iter().all(|copy| found.contains(&copy.list())),
         "{found:?}"
     );
 }

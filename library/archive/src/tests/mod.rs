@@ -73,8 +73,8 @@ impl RawStateMachine for List {
 
 impl List {
     fn revision(&self) -> u64 {
-        let writes = self.0.iter().filter(|it| it.1 != SETTING);
-        writes.map(|it| 1 + u64::from(it.1 == DOUBLE)).sum()
+        let writes = self.0.iter().filter(|entry| entry.1 != SETTING);
+        writes.map(|entry| 1 + u64::from(entry.1 == DOUBLE)).sum()
     }
 
     fn at(&self, time: SystemTime) -> Self {
@@ -93,7 +93,7 @@ struct Member {
 fn alone() -> Builder<List> {
     let builder = Replica::builder(1)
         .members([(1, "")])
-        .options(|it| it.timeout = TIMEOUT);
+        .options(|options| options.timeout = TIMEOUT);
     builder.cluster(MemoryCluster::new().link(1))
 }
 
@@ -161,14 +161,14 @@ fn replay(archive: &Archive, moment: Moment<List>) -> Result<List, ArchiveError>
 /// Returns the spans of each history.
 fn spans(archive: &Archive) -> Vec<Vec<Span>> {
     let histories = archive.contents().expect("it is listed").0;
-    histories.into_iter().map(|it| it.spans).collect()
+    histories.into_iter().map(|overview| overview.spans).collect()
 }
 
 /// Returns the names of the segments, oldest first.
 fn segments(archive: &Archive) -> Vec<String> {
     let objects = archive.bucket.list("").expect("it is listed");
-    let names = objects.into_iter().map(|it| String::from(it.location));
-    names.filter(|it| it.contains("/log/2")).collect()
+    let names = objects.into_iter().map(|object| String::from(object.location));
+    names.filter(|name| name.contains("/log/2")).collect()
 }
 
 /// Lets a replica with a short log forget all entries that it has now.

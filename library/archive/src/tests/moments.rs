@@ -18,7 +18,7 @@ fn each_moment_and_each_revision_comes_back_also_across_leaders_and_snapshots() 
     let three = [1, 2, 3].map(|id| {
         let builder = Replica::builder(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
-            .options(|it| it.timeout = TIMEOUT);
+            .options(|options| options.timeout = TIMEOUT);
         Member::start(
             builder.cluster(hub.link(id)).storage(MemoryStorage::new()),
             &archive,
@@ -28,11 +28,11 @@ fn each_moment_and_each_revision_comes_back_also_across_leaders_and_snapshots() 
     let leader = || {
         three
             .iter()
-            .find(|it| it.replica.status().state == State::Leader)
+            .find(|member| member.replica.status().state == State::Leader)
     };
     let flush = || {
         until("a flush", || {
-            leader().is_some_and(|it| it.archiver.flush(Duration::from_secs(1)))
+            leader().is_some_and(|member| member.archiver.flush(Duration::from_secs(1)))
         })
     };
     flush();
@@ -40,7 +40,7 @@ fn each_moment_and_each_revision_comes_back_also_across_leaders_and_snapshots() 
     for round in 0..6 {
         times.extend((0..10).map(|number| three[0].write(&format!("{round}.{number}"))));
         until("another leader", || {
-            leader().is_some_and(|it| it.replica.transfer_leadership(None).wait().is_ok())
+            leader().is_some_and(|member| member.replica.transfer_leadership(None).wait().is_ok())
         });
         times.push(three[1].write("while the next writer takes over"));
         let snapshots = || archive.contents().expect("it is listed").0[0].snapshots;
@@ -96,7 +96,7 @@ fn the_archive_follows_by_itself_and_says_that_an_idle_group_did_nothing() {
     member.write("one");
     let later = moment(cluster_time(&member.replica)) + QUICK.max_lag * 10;
     until("the later moment", || {
-        replay(&archive, Moment::At(later)).is_ok_and(|it| it.revision() == 1)
+        replay(&archive, Moment::At(later)).is_ok_and(|list| list.revision() == 1)
     });
 }
 
@@ -181,14 +181,14 @@ fn an_encrypted_directory_shows_days_and_no_data() {
     let member = Member::alone(&archive);
     let day = crate::time::Utc(member.archive("a secret")).to_string()[..10].to_owned();
     member.stop();
-    assert!(segments(&archive).iter().any(|it| it.contains(&day)));
+    assert!(segments(&archive).iter().any(|name| name.contains(&day)));
     for object in archive.bucket.list("").expect("it is listed") {
         let bytes = std::fs::read(dir.path().join("archive").join(object.location.as_ref()));
         assert!(
             !bytes
                 .expect("it is a file")
                 .windows(6)
-                .any(|it| it == b"secret")
+                .any(|window| window == b"secret")
         );
     }
     assert!(matches!(
@@ -218,7 +218,7 @@ fn last_revision_before_a_gap_names_a_usable_time() {
     let error = replay(&archive, Moment::Revision(1, List::revision))
         .unwrap_err()
         .to_string();
-    let mut words = error.split(' ').skip_while(|it| *it != "--at-cluster-time");
+    let mut words = error.split(' ').skip_while(|word| *word != "--at-cluster-time");
     let time = crate::time::parse(words.nth(1).expect(&error)).unwrap();
     assert_eq!(
         replay(&archive, Moment::ClusterTime(time)).unwrap(),

@@ -28,7 +28,7 @@ fn with_snapshots() -> (Arc<FaultyStore>, Archive, List) {
 
 fn objects(archive: &Archive) -> Vec<String> {
     let objects = archive.bucket.list("").expect("list");
-    objects.into_iter().map(|it| it.location.into()).collect()
+    objects.into_iter().map(|object| object.location.into()).collect()
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn object_that_was_not_read_is_not_advised_for_removal() {
 fn corrupted_snapshot_falls_back_to_an_older_one() {
     let (store, archive, all) = with_snapshots();
     let second_parts = objects(&archive).into_iter();
-    for name in second_parts.filter(|it| it.contains("/parts/") && it.ends_with("/000002")) {
+    for name in second_parts.filter(|name| name.contains("/parts/") && name.ends_with("/000002")) {
         let store = store.clone();
         let corrupt = async move { store.put(&name.into(), "garbage".into()).await };
         archive.bucket.wait(corrupt).expect("run").expect("put");

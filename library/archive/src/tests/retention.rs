@@ -22,16 +22,16 @@ fn old_objects_go_and_each_kept_moment_stays() {
             .list(folder)
             .expect("it is listed")
             .into_iter()
-            .map(|it| it.location)
+            .map(|object| object.location)
     };
     let history = archive.contents().expect("it is listed").0[0].id;
     let first = member.archive("first");
     let old: Vec<_> = names(&history.to_string())
-        .filter(|it| it.filename() != Some("begin"))
+        .filter(|path| path.filename() != Some("begin"))
         .collect();
     until("the old objects to go", || {
         member.write("more");
-        !names("").any(|it| old.contains(&it))
+        !names("").any(|path| old.contains(&path))
     });
     let all = member.list();
     member.flushed().stop();
@@ -49,8 +49,8 @@ fn old_objects_go_and_each_kept_moment_stays() {
     let times = all
         .0
         .iter()
-        .map(|it| moment(it.0))
-        .filter(|it| *it >= oldest);
+        .map(|entry| moment(entry.0))
+        .filter(|time| *time >= oldest);
     for time in times.chain([oldest]) {
         assert_eq!(
             replay(&archive, Moment::At(time)).expect("it is kept"),
@@ -68,7 +68,7 @@ fn a_dead_history_goes_only_when_its_successor_is_as_old_as_its_retention() {
     dead.stop();
     until("it to be old", || {
         died.elapsed()
-            .is_ok_and(|it| it > retention + QUICK.max_lag * 5)
+            .is_ok_and(|age| age > retention + QUICK.max_lag * 5)
     });
 
     let begun = Instant::now();

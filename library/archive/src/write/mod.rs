@@ -184,7 +184,7 @@ impl<M: RawStateMachine> Archiver<M> {
         }
         if !self.task.is_finished() || (led && !self.progress.has(0, applied)) {
             let error = self.progress.status().error;
-            let reason = error.map_or_else(String::new, |it| format!(": {it}"));
+            let reason = error.map_or_else(String::new, |message| format!(": {message}"));
             tracing::warn!("stopping before the last writes are archived{reason}");
         }
         self.task.cancel();

@@ -77,7 +77,7 @@ impl<M: RawStateMachine> Monitor<M> {
                 return;
             }
             let until = self.known.as_ref().map(|(_, end)| end.restorable_until());
-            let since = until.filter(|it| *it > 0);
+            let since = until.filter(|nanos| *nanos > 0);
             let since = since.unwrap_or(*first_missed.get_or_insert(time));
             if warned.is_none_or(|at| at.elapsed() >= REMINDER) {
                 let (url, since) = (&self.bucket.url, Utc(moment(since)));
@@ -152,8 +152,8 @@ impl<M: RawStateMachine> Monitor<M> {
             self.replica.status().cluster_id,
         );
         let is_related = |end: &End| {
-            let mut directories = members.iter().filter_map(|it| it.directory_id);
-            directories.any(|it| end.directories.contains(&it))
+            let mut directories = members.iter().filter_map(|member| member.directory_id);
+            directories.any(|id| end.directories.contains(&id))
         };
         let mut ends = Vec::new();
         for history in self.bucket.histories()? {

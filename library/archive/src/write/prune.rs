@@ -18,9 +18,9 @@ pub(super) fn prune(
     };
     // The store has a clock of its own. So a group whose clock is years ahead removes nothing too early.
     let stored_at = stored.last_modified.timestamp_nanos_opt();
-    let now = newest.time.min(stored_at.map_or(0, |it| it.max(0) as u64));
+    let now = newest.time.min(stored_at.map_or(0, |nanos| nanos.max(0) as u64));
     keep_from(bucket, own.id, now.saturating_sub(retention))?;
-    for other in bucket.histories()?.iter().filter(|it| it.id != own.id) {
+    for other in bucket.histories()?.iter().filter(|history| history.id != own.id) {
         let Some(end) = bucket.end(other.id)? else {
             continue;
         };
@@ -30,7 +30,7 @@ pub(super) fn prune(
                 bucket
                     .snapshots(other.id)?
                     .iter()
-                    .map(|it| it.path(other.id)),
+                    .map(|snapshot| snapshot.path(other.id)),
             )?;
             // The last segment stays, because it has the highest revision.
             remove_before(bucket, other.id, u64::MAX, end.name)?;
@@ -42,12 +42,12 @@ pub(super) fn prune(
 /// Keeps the newest snapshot from which the moment `oldest` can be restored, and all that came after it.
 fn keep_from(bucket: &Bucket, history: HistoryId, oldest: u64) -> Result<()> {
     let mut old = bucket.snapshots(history)?;
-    old.retain(|it| it.time <= oldest);
+    old.retain(|snapshot| snapshot.time <= oldest);
     let Some(kept) = old.pop() else {
         return Ok(());
     };
     let kept: Manifest = bucket.read(&kept.path(history))?;
-    bucket.delete(old.iter().map(|it| it.path(history)))?;
+    bucket.delete(old.iter().map(|snapshot| snapshot.path(history)))?;
     remove_before(bucket, history, kept.begun, kept.first)
 }
 
@@ -60,18 +60,18 @@ fn remove_before(
     first: SegmentName,
 ) -> Result<()> {
     let folders = bucket.folders(&history.parts())?;
-    for folder in folders.iter().filter(|it| **it < history.parts_of(begun)) {
+    for folder in folders.iter().filter(|name| **name < history.parts_of(begun)) {
         bucket.delete_folder(folder)?;
     }
     // The last sample before the first segment has the offset at its start.
     let mut samples = bucket.samples(history)?;
-    samples.retain(|it| it.cluster <= first.from);
+    samples.retain(|sample| sample.cluster <= first.from);
     samples.pop();
-    bucket.delete(samples.iter().map(|it| it.path(history)))?;
+    bucket.delete(samples.iter().map(|sample| sample.path(history)))?;
     let hours = bucket.hours(history, SegmentName::BEGIN)?;
-    for hour in hours.iter().filter(|it| **it <= first.folder(history)) {
-        let old = bucket.segments(hour)?.into_iter().filter(|it| *it < first);
-        bucket.delete(old.map(|it| it.path(history)))?;
+    for hour in hours.iter().filter(|name| **name <= first.folder(history)) {
+        let old = bucket.segments(hour)?.into_iter().filter(|segment| *segment < first);
+        bucket.delete(old.map(|segment| segment.path(history)))?;
     }
     Ok(())
 }

@@ -59,7 +59,7 @@ impl<M: RawStateMachine> Job<M> {
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
                 Some((Position::new(index, status.term), 0))
             }
-            entries => entries?.first().map(|it| (it.position, it.time)),
+            entries => entries?.first().map(|entry| (entry.position, entry.time)),
         };
         let last = last.ok_or(ArchiveError::Interrupted("the log is still being flushed"))?;
         let end = self.end(

@@ -52,7 +52,7 @@ impl Snapshots {
             Next::NotBegun if is_due => job.upload(history, end.next()),
             Next::Uploading(task) => match task.result() {
                 Some(manifest) => {
-                    manifest.and_then(|it| job.uploaded(it).map_err(io::Error::other))
+                    manifest.and_then(|done| job.uploaded(done).map_err(io::Error::other))
                 }
                 None => return,
             },
@@ -70,10 +70,10 @@ impl Snapshots {
     }
 
     fn is_due<M: RawStateMachine>(&self, job: &Job<M>) -> bool {
-        let age = |it: SnapshotName| cluster_time(&job.replica).saturating_sub(it.time);
+        let age = |snapshot: SnapshotName| cluster_time(&job.replica).saturating_sub(snapshot.time);
         let is_old = self
             .newest
-            .is_none_or(|it| age(it) >= length(job.settings.snapshot_interval));
+            .is_none_or(|snapshot| age(snapshot) >= length(job.settings.snapshot_interval));
         is_old && self.failed.is_none_or(|(at, pause)| at.elapsed() >= pause)
     }
 

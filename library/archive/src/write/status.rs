@@ -64,7 +64,7 @@ impl Progress {
         let known = self.known();
         let is_behind = known
             .fresh_at
-            .is_some_and(|it| it.elapsed() > self.patience);
+            .is_some_and(|at| at.elapsed() > self.patience);
         let behind_since = is_behind.then_some(known.complete_until);
         Status {
             is_writer: known.fresh_at.is_some(),

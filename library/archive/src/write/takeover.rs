@@ -26,7 +26,7 @@ impl<M: RawStateMachine> Job<M> {
     pub(super) fn find_history(&self) -> Result<(History, Option<End>)> {
         let (histories, cluster) = (self.bucket.histories()?, self.replica.status().cluster_id);
         let mut perhaps = None;
-        for history in histories.iter().rev().filter(|it| it.cluster == cluster) {
+        for history in histories.iter().rev().filter(|history| history.cluster == cluster) {
             let end = self.bucket.end(history.id)?;
             // After the barrier, this replica has applied all that an earlier leader has archived.
             if end.is_some() {
@@ -48,7 +48,7 @@ impl<M: RawStateMachine> Job<M> {
         for history in histories
             .into_iter()
             .rev()
-            .filter(|it| it.cluster == cluster)
+            .filter(|history| history.cluster == cluster)
         {
             if let Some(end) = self.bucket.end(history.id)?
                 && matches!(self.kinship(&history, &end)?, Kinship::Same)
@@ -65,7 +65,7 @@ impl<M: RawStateMachine> Job<M> {
         let is_related = self
             .directories()?
             .iter()
-            .any(|it| end.directories.contains(it));
+            .any(|id| end.directories.contains(id));
         if is_ahead || !is_related || self.is_blocked(history, end)? {
             return Ok(Kinship::Other);
         }
@@ -112,7 +112,7 @@ impl<M: RawStateMachine> Job<M> {
     /// Returns the ids of the members' data directories.
     pub(super) fn directories(&self) -> Result<Vec<u64>> {
         let members = self.replica.status().members;
-        let ids: Vec<u64> = members.iter().filter_map(|it| it.directory_id).collect();
+        let ids: Vec<u64> = members.iter().filter_map(|member| member.directory_id).collect();
         match ids.is_empty() {
             true => Err(ArchiveError::Interrupted("the group has only just begun")),
             false => Ok(ids),

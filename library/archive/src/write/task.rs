@@ -31,7 +31,7 @@ impl<T: Send + 'static> Task<T> {
 impl<T> Task<T> {
     /// Returns the result once, when the work is done.
     pub fn result(&mut self) -> Option<T> {
-        let thread = self.thread.take_if(|it| it.is_finished())?;
+        let thread = self.thread.take_if(|handle| handle.is_finished())?;
         Some(thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
@@ -40,7 +40,7 @@ impl<T> Task<T> {
     }
 
     pub fn wake(&self) {
-        self.thread.iter().for_each(|it| it.thread().unpark());
+        self.thread.iter().for_each(|handle| handle.thread().unpark());
     }
 
     pub fn cancel(&self) {

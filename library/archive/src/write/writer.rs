@@ -58,12 +58,12 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         }
         let clock = Recorder::resume(job.bucket.samples(history.id)?.pop(), end.clock);
         let newest = job.bucket.snapshots(history.id)?.pop();
-        let goes_on = |it: &Self| {
-            (it.history.id, it.end.run) == (history.id, end.run) && it.end.name <= end.name
+        let goes_on = |writer: &Self| {
+            (writer.history.id, writer.end.run) == (history.id, end.run) && writer.end.name <= end.name
         };
         let former = former.take().filter(goes_on);
-        let mut snapshots = former.map(|it| it.snapshots).unwrap_or_default();
-        snapshots.newest = newest.filter(|it| it.segment >= end.run && it.time <= end.until);
+        let mut snapshots = former.map(|writer| writer.snapshots).unwrap_or_default();
+        snapshots.newest = newest.filter(|name| name.segment >= end.run && name.time <= end.until);
         let writer = Self {
             job,
             history,
@@ -134,7 +134,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         };
         let last = entries
             .last()
-            .map_or(self.end.last, |it| (it.position, it.time));
+            .map_or(self.end.last, |entry| (entry.position, entry.time));
         let has_caught_up = last.0.index >= applied;
         if entries.is_empty() && !has_caught_up {
             // The leader's own disk is behind the others. The next step comes after the usual pause.
@@ -191,7 +191,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         if self.checked.elapsed() < self.job.lags(CHECK) {
             return Ok(());
         }
-        let snapshot = self.snapshots.newest.map(|it| it.path(self.history.id));
+        let snapshot = self.snapshots.newest.map(|name| name.path(self.history.id));
         for name in snapshot.into_iter().chain([self.history.path()]) {
             if self.job.bucket.find(&name)?.is_none() {
                 let url = &self.job.bucket.url;

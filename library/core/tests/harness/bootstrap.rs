@@ -15,7 +15,7 @@ impl World {
         let ids: Vec<u64> = words.words[1..].iter().map(|id| number(id)).collect();
         let unbound = words.option("unbound").is_some();
         let witnesses = words.option("witnesses").unwrap_or_default();
-        let is_witness = |id: u64| witnesses.split(',').any(|it| it == id.to_string());
+        let is_witness = |id: u64| witnesses.split(',').any(|witness| witness == id.to_string());
         let initial_members = ids.iter().map(|&id| Member {
             directory_id: (!unbound).then_some(100 + id),
             witness: is_witness(id),
@@ -75,7 +75,7 @@ impl World {
         let promised = promised.as_nanos() as u64;
         self.machines
             .values_mut()
-            .for_each(|it| it.clock += promised);
+            .for_each(|machine| machine.clock += promised);
         if let Some(leader) = leader {
             self.in_voice(Voice::Nothing, |world| {
                 world.elect(leader, &ids);

@@ -47,7 +47,7 @@ impl World {
             let disk = self.machines.get(&id.0).map(|machine| &machine.disk);
             disk.is_some_and(|disk| disk.holds(position))
         };
-        for role in [|it: &Member| it.role, |it: &Member| it.next_role] {
+        for role in [|it: &Member| it.role, |member: &Member| member.next_role] {
             let is_held = has_majority(raft.membership(), role, holds);
             assert!(is_held, "{position} is committed, and not durable");
         }

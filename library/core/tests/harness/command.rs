@@ -223,7 +223,7 @@ impl World {
         let ticket_of = |text| {
             self.tickets
                 .iter()
-                .position(|it| *it == format!("{text:?}"))
+                .position(|ticket| *ticket == format!("{text:?}"))
         };
         let after = words.option("after").and_then(ticket_of);
         let proposal = Proposal {
@@ -259,7 +259,7 @@ impl World {
             Some(&"urgent") => {
                 let all = std::mem::take(waiting).into_iter();
                 let (urgent, others): (VecDeque<_>, _) =
-                    all.partition(|it| it.class() == Class::Urgent);
+                    all.partition(|message| message.class() == Class::Urgent);
                 *waiting = others;
                 urgent.into()
             }

@@ -49,14 +49,14 @@ impl Film {
     fn developed(self) -> Vec<Frame> {
         let mut frames = self.frames;
         let messages = self.messages.into_iter();
-        let messages = messages.filter(|it| it.is_lost || it.shown.arrives.is_some());
-        let mut messages: Vec<frame::Message> = messages.map(|it| it.shown).collect();
+        let messages = messages.filter(|sent| sent.is_lost || sent.shown.arrives.is_some());
+        let mut messages: Vec<frame::Message> = messages.map(|sent| sent.shown).collect();
         // Two replies at once look like one.
         messages.dedup();
         for frame in &mut frames {
-            let is_on_its_way = |it: &&frame::Message| {
-                let end = it.arrives.unwrap_or(it.sent + ON_THE_WAY_MS);
-                it.sent <= frame.time && frame.time < end
+            let is_on_its_way = |message: &&frame::Message| {
+                let end = message.arrives.unwrap_or(message.sent + ON_THE_WAY_MS);
+                message.sent <= frame.time && frame.time < end
             };
             frame.messages = messages.iter().filter(is_on_its_way).cloned().collect();
         }
@@ -129,7 +129,7 @@ impl World {
     /// Lets a message arrive, once it has been on its way for long enough. A copy of it was sent when the original was.
     pub fn film_arrival(&mut self, message: &Message) {
         let Some(film) = &mut self.film else { return };
-        let Some(original) = film.messages.iter_mut().find(|it| it.message == *message) else {
+        let Some(original) = film.messages.iter_mut().find(|sent| sent.message == *message) else {
             return;
         };
         let arrives = film.now.max(original.shown.sent + ON_THE_WAY_MS);
@@ -157,7 +157,7 @@ impl World {
         if time > film.now {
             film.frames.push(Frame {
                 time: film.now,
-                replicas: self.machines.iter().map(|it| self.portrait(it)).collect(),
+                replicas: self.machines.iter().map(|machine| self.portrait(machine)).collect(),
                 messages: Vec::new(),
                 events: std::mem::take(&mut film.events),
             });
@@ -220,7 +220,7 @@ fn log_on_disk(machine: &Machine) -> Log {
         flushed: last,
         committed,
         applied: committed,
-        terms: entries.map(|it| it.position.term).collect(),
+        terms: entries.map(|entry| entry.position.term).collect(),
     }
 }
 

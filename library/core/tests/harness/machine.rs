@@ -73,7 +73,7 @@ impl Disk {
     /// Whether the disk has this entry, or a snapshot that covers it.
     pub fn holds(&self, position: Position) -> bool {
         let mut entries = self.entries.iter();
-        position.index <= self.base.position.index || entries.any(|it| it.position == position)
+        position.index <= self.base.position.index || entries.any(|entry| entry.position == position)
     }
 
     pub fn read(&self, first: u64, last: u64) -> Vec<Entry> {
@@ -216,14 +216,14 @@ impl Machine {
         let (now, timeout) = (self.clock, self.config.timing.election.as_nanos() as u64);
         let followers: Vec<Follower> = self.raft().followers().collect();
         let needs_one = |id: &ReplicaId| {
-            let mut needy = followers.iter().filter(|it| it.needs_snapshot.is_some());
-            needy.any(|it| it.id == *id)
+            let mut needy = followers.iter().filter(|follower| follower.needs_snapshot.is_some());
+            needy.any(|follower| follower.id == *id)
         };
         self.snapshots_sent.retain(|id, _| needs_one(id));
         let mut due = Vec::new();
         for (id, index) in followers
             .iter()
-            .filter_map(|it| Some((it.id, it.needs_snapshot?)))
+            .filter_map(|follower| Some((follower.id, follower.needs_snapshot?)))
         {
             let sent = self.snapshots_sent.get(&id);
             if sent.is_none_or(|sent| now >= sent + timeout) {
@@ -239,7 +239,7 @@ impl Machine {
         let Disk {
             mut base, entries, ..
         } = self.disk_to_be();
-        for covered in entries.iter().filter(|it| it.position.index <= index) {
+        for covered in entries.iter().filter(|entry| entry.position.index <= index) {
             base.advance(covered.position);
             base.membership = covered.membership().unwrap_or(base.membership);
         }

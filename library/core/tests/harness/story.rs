@@ -67,7 +67,7 @@ fn play(path: &Path, active: Option<&str>, before: Option<Recording>) -> Option<
         about: both(about),
         frames: Vec::new(),
     });
-    let begins = recording.frames.last().map_or(0.0, |it| it.time + PAUSE_MS);
+    let begins = recording.frames.last().map_or(0.0, |frame| frame.time + PAUSE_MS);
     let frames = film(lines, active.is_some(), begins);
     recording.frames.extend(frames);
     Some(recording)
@@ -106,7 +106,7 @@ fn both(text: &str) -> Text {
 }
 
 fn figures(text: &str) -> BTreeSet<&str> {
-    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '=');
-    let is_figure = |word: &&str| word.contains(|it: char| it.is_ascii_digit());
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '=');
+    let is_figure = |word: &&str| word.contains(|c: char| c.is_ascii_digit());
     words.filter(is_figure).collect()
 }

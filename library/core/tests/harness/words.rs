@@ -142,7 +142,7 @@ pub fn applied(entry: &Entry) -> Option<String> {
         | EntryKind::Version => None,
         EntryKind::Membership => entry
             .membership()
-            .map(|it| format!("apply {index} {}", members(&it))),
+            .map(|membership| format!("apply {index} {}", members(&membership))),
     }
 }
 

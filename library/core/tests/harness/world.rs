@@ -167,8 +167,8 @@ impl World {
             let own = write
                 .entries
                 .iter()
-                .filter(|it| it.proposal >> 32 == prefix);
-            proposed.extend(own.map(|it| (it.proposal, Ok(it.position))));
+                .filter(|entry| entry.proposal >> 32 == prefix);
+            proposed.extend(own.map(|entry| (entry.proposal, Ok(entry.position))));
             let known = (before.term, before.vote.map(|vote| vote.0));
             self.say_detail(format!("{id} disk   {}", words::write(&write, known)));
             self.machine(id)

@@ -53,9 +53,9 @@ impl<M: RawStateMachine> Engine<M> {
 
     /// Returns when [`fire_leader_timers`](Self::fire_leader_timers) has something to do.
     pub(super) fn leader_timers_due(&self) -> u64 {
-        let due = |it: &LeaderTimers| {
-            it.digest_at
-                .min(it.wake_due(self.applied.wake_at, self.clock.ahead()))
+        let due = |timers: &LeaderTimers| {
+            timers.digest_at
+                .min(timers.wake_due(self.applied.wake_at, self.clock.ahead()))
         };
         self.leader_timers.as_ref().map_or(u64::MAX, due)
     }

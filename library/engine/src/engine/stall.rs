@@ -74,7 +74,7 @@ impl<M: RawStateMachine> Engine<M> {
             .stall
             .work
             .as_mut()
-            .filter(|it| reply.applied >= it.end)
+            .filter(|work| reply.applied >= work.end)
         else {
             return;
         };

@@ -183,7 +183,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.reads.forget_expired();
             self.questions.forget_expired();
             self.changes.forget_expired();
-            self.transfers.retain(|it| !it.answer.is_over());
+            self.transfers.retain(|transfer| !transfer.answer.is_over());
         }
     }
 

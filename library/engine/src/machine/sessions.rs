@@ -102,12 +102,12 @@ impl Sessions {
 
     /// Whether the entry at `index` was skipped.
     pub fn has_skipped(&self, index: u64) -> bool {
-        self.skipped.iter().any(|it| it.index == index)
+        self.skipped.iter().any(|skipped| skipped.index == index)
     }
 
     /// The index of the last entry that was skipped, or zero.
     pub fn last_skipped(&self) -> u64 {
-        self.skipped.last().map_or(0, |it| it.index)
+        self.skipped.last().map_or(0, |skipped| skipped.index)
     }
 
     /// An attempt at a command, by the entry at `index`: the first attempt's response, or none if this is the first.
@@ -124,8 +124,8 @@ impl Sessions {
         let Once {
             session, number, ..
         } = once;
-        let mut skipped = self.skipped.iter().filter_map(|it| it.once);
-        if skipped.any(|it| (it.session, it.number) == (session, number)) {
+        let mut skipped = self.skipped.iter().filter_map(|skipped| skipped.once);
+        if skipped.any(|key| (key.session, key.number) == (session, number)) {
             return Err(ProposeError::Skipped);
         }
         let known = self.by_id.get_mut(&session);

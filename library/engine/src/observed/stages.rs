@@ -188,7 +188,7 @@ mod tests {
         for index in 1..5_000 {
             stages.look(index, (1, true), reached([index, index, index, 0]));
         }
-        assert!(stages.waiting.iter().all(|it| it.len() <= BATCHES_MAX));
+        assert!(stages.waiting.iter().all(|timers| timers.len() <= BATCHES_MAX));
         let end = 4_999;
         let applied = stages.look(end, (1, true), reached([end; 4]));
         assert_eq!(

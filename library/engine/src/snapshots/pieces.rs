@@ -333,7 +333,7 @@ mod tests {
     fn failing_streams(kind: io::ErrorKind) -> impl Iterator<Item = impl Read + Send> {
         let intact = stream(b"some state");
         (0..=intact.len()).map(move |at| {
-            let [head, tail] = [&intact[..at], &intact[at..]].map(|it| Cursor::new(it.to_vec()));
+            let [head, tail] = [&intact[..at], &intact[at..]].map(|part| Cursor::new(part.to_vec()));
             head.chain(FailOnce(Some(kind))).chain(tail)
         })
     }

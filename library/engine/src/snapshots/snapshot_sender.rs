@@ -150,7 +150,7 @@ impl SnapshotSender {
             }
             Reading::Piece(piece) => {
                 let snapshot = recipient.snapshot.as_mut();
-                if let Some(snapshot) = snapshot.filter(|it| it.reader.label.is_of(&piece)) {
+                if let Some(snapshot) = snapshot.filter(|snapshot| snapshot.reader.label.is_of(&piece)) {
                     snapshot.piece = Some(piece);
                     recipient.due = now;
                 }
@@ -169,7 +169,7 @@ impl SnapshotSender {
         reply: InstallSnapshotReply,
     ) -> bool {
         let recipient = self.recipients.get_mut(&from);
-        let Some(recipient) = recipient.filter(|it| it.number == reply.number) else {
+        let Some(recipient) = recipient.filter(|recipient| recipient.number == reply.number) else {
             return false;
         };
         let Some(snapshot) = &mut recipient.snapshot else {
@@ -195,7 +195,7 @@ impl SnapshotSender {
     /// Returns how many bytes of its newest snapshot this follower has stored, and since when.
     pub fn stored(&self, by: ReplicaId) -> (u64, u64) {
         let recipient = self.recipients.get(&by);
-        recipient.map(|it| it.stored).unwrap_or_default()
+        recipient.map(|recipient| recipient.stored).unwrap_or_default()
     }
 
     /// Gives up all snapshots, and so ends their readers.

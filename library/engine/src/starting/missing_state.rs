@@ -63,7 +63,7 @@ impl MissingState {
     /// Returns the least index of a snapshot that serves this replica.
     pub fn index_min(&self) -> u64 {
         // The storage keeps two snapshots, also damaged ones. One that is older than both would be removed at once.
-        let oldest = self.snapshots.positions().iter().map(|it| it.index).min();
+        let oldest = self.snapshots.positions().iter().map(|position| position.index).min();
         self.log.base.position.index.max(oldest.unwrap_or(0))
     }
 
@@ -85,14 +85,14 @@ impl MissingState {
             return Err(SnapshotRefused::TooOld(base.position));
         }
         let own = base.membership.member(self.identity.replica);
-        let is_bound = own.is_some_and(|it| it.directory_id == Some(self.identity.directory_id));
+        let is_bound = own.is_some_and(|member| member.directory_id == Some(self.identity.directory_id));
         if !is_bound || !base.is_plausible() {
             return Err(SnapshotRefused::OtherGroup);
         }
         // If the newest entry that both have committed is the same, all before it are (Raft, section 5.3: log matching).
         let committed = self.log.hard_state.committed;
         let shared = base.position_at(committed.min(base.position.index));
-        match shared.filter(|at| self.log.term_at(at.index).is_some_and(|it| it != at.term)) {
+        match shared.filter(|at| self.log.term_at(at.index).is_some_and(|term| term != at.term)) {
             Some(at) => Err(SnapshotRefused::OtherHistory(at)),
             None => Ok(()),
         }

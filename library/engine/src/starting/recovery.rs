@@ -88,9 +88,9 @@ pub fn recover<M: RawStateMachine>(
 fn check_no_entries_lost(at: &Base, opened: &Opened) -> Result<(), StorageError> {
     let (identity, log) = (&opened.identity, &opened.restored);
     let newest_snapshot = opened.snapshots.last();
-    let from_snapshot = newest_snapshot.is_some_and(|it| it.position.index >= at.position.index);
+    let from_snapshot = newest_snapshot.is_some_and(|snapshot| snapshot.position.index >= at.position.index);
     let own = at.membership.member(identity.replica);
-    let names_this_log = own.is_some_and(|it| it.directory_id == Some(identity.directory_id));
+    let names_this_log = own.is_some_and(|member| member.directory_id == Some(identity.directory_id));
     let from_previous_log = log.last == 0 && !names_this_log;
     if from_snapshot || from_previous_log {
         return Ok(());

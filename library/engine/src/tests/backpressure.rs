@@ -48,7 +48,7 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
     cluster.pass(TIMEOUT);
     let outcomes_of_reads = outcomes(reads);
     let outcomes = outcomes(proposals);
-    let count = |wanted| outcomes.iter().filter(|it| **it == wanted).count();
+    let count = |wanted| outcomes.iter().filter(|outcome| **outcome == wanted).count();
     let (succeeded, busy) = (count(Ok(())), count(Err(ProposeError::Busy)));
     let unknown = outcomes.len() - succeeded - busy;
     let summary = format!("{succeeded} succeeded, {busy} busy, {unknown} unknown");
@@ -96,7 +96,7 @@ fn uncommitted_proposals_count_as_backlog() {
     assert!(
         outcomes(rejected)
             .iter()
-            .all(|it| *it == Err(ProposeError::Busy))
+            .all(|outcome| *outcome == Err(ProposeError::Busy))
     );
     proposals.truncate(2 * CAPACITY);
     assert_all_succeed(&mut cluster, proposals);

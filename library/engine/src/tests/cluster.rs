@@ -65,7 +65,7 @@ impl Node {
         self.works.extend(outputs.apply);
         self.events.extend(outputs.events);
         outputs.ended.wake_all();
-        outputs.messages.into_iter().map(|it| *it).collect()
+        outputs.messages.into_iter().map(|message| *message).collect()
     }
 
     /// Runs each slice of work at the time when it would be complete.

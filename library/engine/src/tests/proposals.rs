@@ -61,7 +61,7 @@ impl Follower {
                 Some(Stage::Applied),
             ]
             .map(|stage| {
-                let entered = stages.iter().find(|(it, _)| *it == stage);
+                let entered = stages.iter().find(|(entered, _)| *entered == stage);
                 entered.map(|(_, time)| time.as_millis())
             })
         }
@@ -70,7 +70,7 @@ impl Follower {
     /// Takes the proposals that were forwarded since the last call. They must have these commands.
     fn forwarded<const N: usize>(&mut self, commands: [&str; N]) -> [Forward; N] {
         let forwards = std::mem::take(&mut self.forwards);
-        let payloads: Vec<_> = forwards.iter().map(|it| &it.proposal.payload).collect();
+        let payloads: Vec<_> = forwards.iter().map(|forward| &forward.proposal.payload).collect();
         assert_eq!(payloads, commands);
         forwards.try_into().expect("as many as the commands")
     }
@@ -144,7 +144,7 @@ impl Follower {
         while !inputs.is_empty() || self.engine.deadline() <= self.now.monotonic {
             inputs
                 .drain(..)
-                .for_each(|it| self.engine.step(self.now, it));
+                .for_each(|input| self.engine.step(self.now, input));
             self.engine.wake(self.now);
             let outputs = self.engine.take_outputs(self.now);
             for message in outputs.messages {
@@ -158,7 +158,7 @@ impl Follower {
             for work in outputs
                 .apply
                 .into_iter()
-                .filter(|it| matches!(it, ApplyWork::Batch(_)))
+                .filter(|work| matches!(work, ApplyWork::Batch(_)))
             {
                 let done = self.applier.run(work).expect("it is applied");
                 inputs.extend(done.applied.map(EngineInput::Applied));

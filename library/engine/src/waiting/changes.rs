@@ -128,7 +128,7 @@ impl ChangeRequest {
 
     /// The members who were added as voters, are waited for, and don't vote yet.
     fn laggards(&self, members: &Membership) -> Vec<ReplicaId> {
-        let is_awaited = |it: &&Member| self.awaits_voters && it.role == Some(Role::Voter);
+        let is_awaited = |member: &&Member| self.awaits_voters && member.role == Some(Role::Voter);
         let awaited = self.added().filter(is_awaited).map(|member| member.id);
         awaited.filter(|id| !members.is_voter(*id)).collect()
     }

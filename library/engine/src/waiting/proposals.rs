@@ -148,14 +148,14 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     fn has_sendable(&self) -> bool {
-        self.unsent.front().is_some_and(|it| !self.gate.holds(it))
+        self.unsent.front().is_some_and(|submission| !self.gate.holds(submission))
     }
 
     /// Returns whether the next command waits for a version barrier that was not requested yet.
     pub fn needs_version_barrier(&self) -> bool {
         self.unsent
             .front()
-            .is_some_and(|it| self.gate.needs_barrier(it))
+            .is_some_and(|submission| self.gate.needs_barrier(submission))
     }
 
     /// Gives a proposal to the algorithm, to follow the last attempt. Returns its number.
@@ -172,7 +172,7 @@ impl<R: Send + 'static> Proposals<R> {
     pub fn appended(&mut self, entry: &Entry) -> Option<&Stopwatch> {
         let at = self
             .sent
-            .binary_search_by_key(&entry.proposal, |it| it.number);
+            .binary_search_by_key(&entry.proposal, |attempt| attempt.number);
         let attempt = &mut self.sent[at.ok()?];
         // Another replica may have drawn the same prefix.
         let Submission { kind, checksum, .. } = attempt.submission;
@@ -192,7 +192,7 @@ impl<R: Send + 'static> Proposals<R> {
         while let Some(index) = self
             .sent
             .front()
-            .and_then(|it| it.index.filter(is_committed))
+            .and_then(|attempt| attempt.index.filter(is_committed))
         {
             let submission = self.sent.pop_front().expect("looked at above").submission;
             self.bytes -= submission.bytes();
@@ -214,10 +214,10 @@ impl<R: Send + 'static> Proposals<R> {
             }
             _ => number.saturating_sub(1),
         };
-        let first_lost = self.sent.partition_point(|it| it.number <= last_safe);
+        let first_lost = self.sent.partition_point(|attempt| attempt.number <= last_safe);
         // The refusal may be of an attempt that was taken back already, or of no command at all.
         let is_ours =
-            |it: &Attempt<R>| it.number <= number && prefix_of(it.number) == prefix_of(number);
+            |attempt: &Attempt<R>| attempt.number <= number && prefix_of(attempt.number) == prefix_of(number);
         if !self.sent.get(first_lost).is_some_and(is_ours) {
             return;
         }
@@ -235,7 +235,7 @@ impl<R: Send + 'static> Proposals<R> {
     /// A snapshot takes the place of the entries up to `last`. It doesn't tell which attempts were among them.
     pub fn covered_by_snapshot(&mut self, last: Position, ended: &mut EndedWaits) {
         if last.term >= self.term {
-            let first_after = self.sent.iter().position(|it| it.index > Some(last.index));
+            let first_after = self.sent.iter().position(|attempt| attempt.index > Some(last.index));
             let unknown = ProposeError::Unknown(UnknownCause::Snapshot);
             self.fail_sent(..first_after.unwrap_or(self.sent.len()), unknown, ended);
         }
@@ -273,7 +273,7 @@ impl<R: Send + 'static> Proposals<R> {
             !is_over
         };
         self.unsent.retain(&mut keep);
-        while self.sent.front().is_some_and(|it| !keep(&it.submission)) {
+        while self.sent.front().is_some_and(|attempt| !keep(&attempt.submission)) {
             self.sent.pop_front();
         }
     }

@@ -84,7 +84,7 @@ impl Questions {
 
     /// Takes out the questions whose index is at most `applying`, the last index that the applier was given.
     pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = Question> {
-        let count = self.to_answer.partition_point(|it| it.index <= applying);
+        let count = self.to_answer.partition_point(|query| query.index <= applying);
         self.to_answer.drain(..count)
     }
 

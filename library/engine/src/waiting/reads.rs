@@ -67,7 +67,7 @@ impl<M: 'static> Reads<M> {
 
     /// Takes out the read that the algorithm has answered, if it still waits.
     pub fn answered(&mut self, ticket: u64) -> Option<Box<dyn ReadTask<M>>> {
-        let at = self.asked.binary_search_by_key(&ticket, |(it, _)| *it);
+        let at = self.asked.binary_search_by_key(&ticket, |(key, _)| *key);
         self.asked.remove(at.ok()?).map(|(_, task)| task)
     }
 
@@ -75,7 +75,7 @@ impl<M: 'static> Reads<M> {
     pub fn await_index(&mut self, index: u64, task: Box<dyn ReadTask<M>>) {
         task.wait()
             .set_timeout_error(ReadError::NotReached { index });
-        let at = self.confirmed.partition_point(|(it, _)| *it <= index);
+        let at = self.confirmed.partition_point(|(read_index, _)| *read_index <= index);
         self.confirmed.insert(at, (index, task));
     }
 
@@ -86,7 +86,7 @@ impl<M: 'static> Reads<M> {
 
     /// Takes out the reads whose index is at most `applying`, the last index that the applier was given.
     pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = Box<dyn ReadTask<M>>> {
-        let count = self.confirmed.partition_point(|(it, _)| *it <= applying);
+        let count = self.confirmed.partition_point(|(read_index, _)| *read_index <= applying);
         let ready = self.confirmed.drain(..count).map(|(_, task)| task);
         ready.inspect(|task| task.wait().set_timeout_error(ReadError::MachineBusy))
     }

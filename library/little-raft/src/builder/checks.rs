@@ -41,13 +41,13 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// The built-in cluster dials them.
     fn check_addresses(&self) -> Result<(), StartError> {
-        if let Some(address) = self.address.iter().find(|it| !is_host_and_port(it)) {
+        if let Some(address) = self.address.iter().find(|address| !is_host_and_port(address)) {
             let (id, address) = (self.id, address.clone());
             return Err(StartError::BadAddress { id, address });
         }
         for (at, Member { id, address, .. }) in self.members.iter().enumerate() {
             let mut others = self.members[..at].iter();
-            let is_taken = others.any(|it| meaning(&it.address) == meaning(address));
+            let is_taken = others.any(|other| meaning(&other.address) == meaning(address));
             if !is_host_and_port(address) || is_taken {
                 let (id, address) = (*id, address.clone());
                 return Err(StartError::BadAddress { id, address });

@@ -36,7 +36,7 @@ impl<M: RawStateMachine> Builder<M> {
             };
             let bound = crate::builtin::TcpCluster::bind(first, identity, addresses.clone());
             let mut others = others.iter();
-            let cluster = bound.and_then(|it| others.try_fold(it, |it, other| it.and_on(other)));
+            let cluster = bound.and_then(|transport| others.try_fold(transport, |transport, other| transport.and_on(other)));
             let cluster = cluster.map_err(StartError::Cluster)?;
             let cluster = cluster.secured_by(self.tls.clone());
             Ok(Arc::new(match self.address.clone() {

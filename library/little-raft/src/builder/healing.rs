@@ -134,7 +134,7 @@ impl<M: RawStateMachine> Builder<M> {
         }
         let healing = self.healing.as_ref().expect("it has given the mark");
         let is_group_up = || id == self.id && healing.is_group_up(mark);
-        let is_described = |member: &Member| self.members.iter().any(|it| it.id == member.id);
+        let is_described = |member: &Member| self.members.iter().any(|configured| configured.id == member.id);
         let waits_for_all_former = mark.members.members.iter().all(is_described);
         let former = || StartError::FormerMember {
             id,
@@ -167,7 +167,7 @@ impl<M: RawStateMachine> Builder<M> {
         // The directory may have been recovered or restored since. The marked members are then those of the lost group.
         if storage
             .identity()?
-            .is_none_or(|it| it.cluster != mark.identity.cluster)
+            .is_none_or(|stored| stored.cluster != mark.identity.cluster)
         {
             return Ok(false);
         }

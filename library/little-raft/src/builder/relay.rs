@@ -69,7 +69,7 @@ impl Drop for Relay {
 impl Link {
     fn with<T>(&self, call: impl FnOnce(&dyn Cluster) -> T) -> Option<T> {
         let transport = read(&self.shared.transport);
-        transport.as_ref().map(|it| call(&*it.cluster))
+        transport.as_ref().map(|transport| call(&*transport.cluster))
     }
 }
 
@@ -78,7 +78,7 @@ impl Cluster for Link {
         self.is_started = true;
         *write(&self.shared.current.0) = Some(inbox);
         let mut transport = write(&self.shared.transport);
-        if let Some(transport) = transport.as_mut().filter(|it| !it.is_started) {
+        if let Some(transport) = transport.as_mut().filter(|transport| !transport.is_started) {
             let inbox = Inbox::new(self.shared.current.clone());
             transport::start(&mut transport.cluster, inbox)?;
             transport.is_started = true;

@@ -147,7 +147,7 @@ impl Cluster for MemoryLink {
     }
 
     fn members_changed(&self, members: &[Member]) {
-        let is_own = |it: &&Member| it.id == self.id && !it.address.is_empty();
+        let is_own = |member: &&Member| member.id == self.id && !member.address.is_empty();
         if let Some(own) = members.iter().find(is_own) {
             let addresses = &mut self.hub.links().addresses;
             addresses.retain(|_, id| *id != self.id);

@@ -77,7 +77,7 @@ impl TcpCluster {
     /// # Errors
     /// When the address can't be listened on.
     pub fn and_on(mut self, address: &str) -> io::Result<Self> {
-        let listener = self.listener.take().map(|it| it.and_on(address));
+        let listener = self.listener.take().map(|listener| listener.and_on(address));
         self.listener = listener.transpose().map_err(io::Error::other)?;
         Ok(self)
     }
@@ -86,7 +86,7 @@ impl TcpCluster {
     #[must_use]
     pub fn secured_by(mut self, tls: Option<Tls>) -> Self {
         self.callers = Callers::new(tls.clone());
-        self.listener = self.listener.take().map(|it| it.secured_by(tls));
+        self.listener = self.listener.take().map(|listener| listener.secured_by(tls));
         self
     }
 

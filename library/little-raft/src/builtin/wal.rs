@@ -141,7 +141,7 @@ impl Storage for WalStorage {
             open.low = open
                 .wal
                 .maintenance()
-                .map_err(|it| open.failure(it))?
+                .map_err(|error| open.failure(error))?
                 .low_space;
         }
         if writes.is_empty() {
@@ -151,7 +151,7 @@ impl Storage for WalStorage {
         open.low = open
             .wal
             .append(&batch)
-            .map_err(|it| open.failure(it))?
+            .map_err(|error| open.failure(error))?
             .low_space;
         let entries = writes.iter().flat_map(|write| write.entries.iter());
         open.since_upkeep += entries.map(Entry::bytes).sum::<usize>();
@@ -176,7 +176,7 @@ impl Storage for WalStorage {
         }
         open.upkeep.run_with_checkpoint();
         // An empty append reports an earlier failure of the upkeep, without any I/O.
-        open.wal.append(&[]).map_err(|it| open.failure(it))?;
+        open.wal.append(&[]).map_err(|error| open.failure(error))?;
         Ok(())
     }
 

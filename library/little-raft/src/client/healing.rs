@@ -83,7 +83,7 @@ impl Read for Download<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.piece.data.is_empty() && !self.piece.done {
             let next = self.client.piece(self.member, None)?;
-            let place = |it: &InstallSnapshot| (it.base.position, it.content, it.offset);
+            let place = |chunk: &InstallSnapshot| (chunk.base.position, chunk.content, chunk.offset);
             if place(&next) != place(&self.piece) {
                 return Err(io::Error::other("a piece of another snapshot has come"));
             }

@@ -39,7 +39,7 @@ pub(crate) fn join(
             match attempt(cluster, address, newcomer, addresses.len() > 1) {
                 Ok(Ok(cluster_id)) => return Ok(cluster_id),
                 Ok(Err(Failure::TooOld(cluster_version))) => {
-                    let binary_version = newcomer.map_or(0, |it| it.version);
+                    let binary_version = newcomer.map_or(0, |newcomer| newcomer.version);
                     return Err(StartError::BinaryTooOld {
                         binary_version,
                         cluster_version,

@@ -37,7 +37,7 @@ pub(super) fn change(
         let members = client.repeat(&Request::Members, end);
         let members = members.map_err(|failure| given_up(stage, &failure.to_string()))?;
         let members: Membership = read(members)?;
-        let looks_made = change.changes.iter().all(|it| is_in(it, &members));
+        let looks_made = change.changes.iter().all(|step| is_in(step, &members));
         stage = judge(stage, &members, looks_made)?;
         if members.is_joint() {
             // One change is under way, this one or another.
@@ -46,7 +46,7 @@ pub(super) fn change(
         } else if !looks_made {
             let text = "it was made, and another change took it back; look at the members";
             return Err(ClientError::Refused(text.into()));
-        } else if !change.awaits_voters || change.changes.iter().all(|it| has_vote(it, &members)) {
+        } else if !change.awaits_voters || change.changes.iter().all(|step| has_vote(step, &members)) {
             return Ok(members);
         }
         if Instant::now() >= end {
@@ -119,13 +119,13 @@ fn is_in(change: &Change, members: &Membership) -> bool {
         members.member(id).is_some_and(holds)
     };
     match change {
-        Change::Add(new) => is(new.id, &|it| it.address == new.address),
+        Change::Add(new) => is(new.id, &|member| member.address == new.address),
         Change::Remove(id) => members.member(*id).is_none(),
-        Change::SetRole(id, role) => is(*id, &|it| it.role == Some(*role)),
-        Change::SetAddress(id, address) => is(*id, &|it| it.address == *address),
-        Change::SetPriority(id, priority) => is(*id, &|it| it.priority == *priority),
-        Change::Bind(id, directory_id) => is(*id, &|it| it.directory_id == Some(*directory_id)),
-        Change::Renew(id, _) => is(*id, &|it| it.role == Some(Role::Learner)),
+        Change::SetRole(id, role) => is(*id, &|member| member.role == Some(*role)),
+        Change::SetAddress(id, address) => is(*id, &|member| member.address == *address),
+        Change::SetPriority(id, priority) => is(*id, &|member| member.priority == *priority),
+        Change::Bind(id, directory_id) => is(*id, &|member| member.directory_id == Some(*directory_id)),
+        Change::Renew(id, _) => is(*id, &|member| member.role == Some(Role::Learner)),
         Change::SetTiming(timing) => members.timing == Some(*timing),
     }
 }

@@ -98,7 +98,7 @@ impl Router {
     fn leave(&self, address: &str) {
         let State { known, current } = &mut *self.lock();
         current.take_if(|current| current == address);
-        let position = known.iter().position(|it| it == address);
+        let position = known.iter().position(|candidate| candidate == address);
         if let Some(address) = position.and_then(|position| known.remove(position)) {
             known.push_back(address);
         }
@@ -108,7 +108,7 @@ impl Router {
     fn select(&self, address: &str, members: Vec<String>) {
         let State { known, current } = &mut *self.lock();
         *current = Some(address.to_owned());
-        known.retain(|it| members.contains(it) || self.seeds.contains(it));
+        known.retain(|candidate| members.contains(candidate) || self.seeds.contains(candidate));
         for address in members {
             if !known.contains(&address) {
                 known.push_back(address);

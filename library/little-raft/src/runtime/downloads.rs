@@ -90,7 +90,7 @@ fn read_pieces<V: Snapshot>(
     let label = source.label().clone();
     let hand_on = |offset, data: Vec<u8>, done| {
         let answer = wanted.recv_timeout(IDLE_MAX).ok();
-        let sent = answer.and_then(|it| it.send(label.piece(offset, data.into(), done)).ok());
+        let sent = answer.and_then(|reply| reply.send(label.piece(offset, data.into(), done)).ok());
         sent.ok_or(io::ErrorKind::ConnectionAborted.into())
     };
     let mut writer = PieceWriter::new(0, piece_bytes, hand_on);

@@ -164,7 +164,7 @@ impl<M: RawStateMachine> Runtime<M> {
             blocked: Mutex::default(),
             version: scrub
                 .as_ref()
-                .map_or_else(String::new, |it| it.healing.version.clone()),
+                .map_or_else(String::new, |scrub| scrub.healing.version.clone()),
             downloads: downloads::Downloads::new(),
             status: Arc::new(SharedStatus::new(
                 engine.raft(),
@@ -188,16 +188,16 @@ impl<M: RawStateMachine> Runtime<M> {
 
         let raft_thread = RaftThread::new(runtime.clone(), engine, cluster.clone());
         let started = runtime
-            .spawn("raft-log", move |it| workers::write_log(it, log, &cluster))
+            .spawn("raft-log", move |runtime| workers::write_log(runtime, log, &cluster))
             .and_then(|()| {
-                runtime.spawn("raft-apply", move |it| {
-                    workers::apply(it, applier, &snapshots, notes.as_ref())
+                runtime.spawn("raft-apply", move |runtime| {
+                    workers::apply(runtime, applier, &snapshots, notes.as_ref())
                 })
             })
-            .and_then(|()| runtime.spawn("raft-files", |it| workers::keep_files(it, files)))
+            .and_then(|()| runtime.spawn("raft-files", |runtime| workers::keep_files(runtime, files)))
             .and_then(|()| runtime.spawn_for("raft-record", record, workers::keep_record))
             .and_then(|()| runtime.spawn_for("raft-mark", mark, workers::keep_mark))
-            .and_then(|()| runtime.spawn_for("raft-scrub", scrub, |it, scrub| scrub.run(it)))
+            .and_then(|()| runtime.spawn_for("raft-scrub", scrub, |runtime, scrub| scrub.run(runtime)))
             .and_then(|()| spawn(raft_thread));
         match started {
             Ok(()) => Ok(runtime),

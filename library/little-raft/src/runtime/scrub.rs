@@ -139,7 +139,7 @@ impl Scrub {
         while !self
             .healing
             .mark()
-            .is_ok_and(|it| it.is_some_and(is_spared))
+            .is_ok_and(|stored| stored.is_some_and(is_spared))
         {
             if runtime.scrub.take(SPARE_INTERVAL).is_none() {
                 return Ok(());

@@ -157,7 +157,7 @@ impl<M: RawStateMachine> Runtime<M> {
         part: Option<T>,
         body: fn(&Self, T) -> Result<(), StopReason>,
     ) -> io::Result<()> {
-        part.map_or(Ok(()), |part| self.spawn(name, move |it| body(it, part)))
+        part.map_or(Ok(()), |part| self.spawn(name, move |runtime| body(runtime, part)))
     }
 
     /// Starts a thread of this replica. An error or a panic of its body stops the replica.

@@ -67,7 +67,7 @@ pub(super) fn write_log<M: RawStateMachine>(
         }
         is_full = outcome.retry;
         outcome.tell(|input| match input {
-            Input::HasDiskSpace(has_space) => runtime.update_blocked(|it| it.log = !has_space),
+            Input::HasDiskSpace(has_space) => runtime.update_blocked(|blocked| blocked.log = !has_space),
             input => runtime.inbox.push(EngineInput::Raft(input)),
         });
     }
@@ -129,12 +129,12 @@ pub(super) fn keep_mark<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut keeper: MarkKeeper,
 ) -> Result<(), StopReason> {
-    if let Some(repair) = keeper.last_repair().filter(|it| it.ended.is_none()) {
+    if let Some(repair) = keeper.last_repair().filter(|repair| repair.ended.is_none()) {
         runtime.observer.tell(&Event::Healing(repair));
     }
     let mut look = || {
         let events = keeper.look(&runtime.status.get());
-        events.iter().for_each(|it| runtime.observer.tell(it));
+        events.iter().for_each(|event| runtime.observer.tell(event));
         runtime.status.set_repair(keeper.last_repair());
     };
     look();
@@ -258,7 +258,7 @@ fn save<M: RawStateMachine>(
                 "no snapshot of the state at {at} was saved; the log grows on: {error}"
             ));
         }
-        let base = saved.map(|()| base).map_err(|it| it.to_string().into());
+        let base = saved.map(|()| base).map_err(|error| error.to_string().into());
         runtime.inbox.push(EngineInput::SnapshotSaved(base));
         Ok(())
     });

@@ -38,7 +38,7 @@ pub(super) fn add<M: RawStateMachine>(
         Err(error) if may_be_expected(&error) => {
             // The leader has a member with this id, but this replica may be lagging.
             let status = replica()?.runtime().status.clone();
-            let checked = status.when(move |it| check_expected(&it.members, &member));
+            let checked = status.when(move |latest| check_expected(&latest.members, &member));
             match checked.wait_timeout(JOIN_TIMEOUT) {
                 Ok(Ok(checked)) => checked.map_err(Failure::Refused),
                 _ => Err(Failure::NotNow("its membership is out of date".into())),

@@ -37,7 +37,7 @@ impl Responder {
             let is_released = is_released.unwrap_or_else(PoisonError::into_inner);
             drop(
                 self.released
-                    .wait_timeout_while(is_released, DEADLINE, |it| !*it),
+                    .wait_timeout_while(is_released, DEADLINE, |released| !*released),
             );
         }
         reversed(request)
@@ -68,7 +68,7 @@ pub(super) fn check(
 ) -> Result<(), Broken> {
     // An empty response is valid, and a snapshot chunk takes up to half a message.
     for length in [100, 0, (cluster.max_message_bytes() / 2).min(1 << 20)] {
-        let request: Bytes = (0..length).map(|it| it as u8).collect();
+        let request: Bytes = (0..length).map(|offset| offset as u8).collect();
         if !round_trip(cluster, address, &request, responder)? {
             return Ok(());
         }

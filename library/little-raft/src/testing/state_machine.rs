@@ -67,7 +67,7 @@ where
             step.compare_states(promise, &one, machine)?;
         }
         if let Some(encoding) = M::RESPONSE_ENCODING {
-            let decoded = (encoding.encode)(&response).and_then(|it| (encoding.decode)(&it));
+            let decoded = (encoding.encode)(&response).and_then(|bytes| (encoding.decode)(&bytes));
             let decoded = decoded.map_err(|error| step.failed(RESPONSES, error))?;
             step.compare(RESPONSES, "responses", &response, &decoded)?;
         }

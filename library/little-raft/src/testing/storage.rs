@@ -97,7 +97,7 @@ impl Place<'_> {
             directory_id: 9 + self.boot,
             ..bootstrap()
         };
-        let opened = storage.open(&bootstrap).map_err(|it| broken(OPENS, it))?;
+        let opened = storage.open(&bootstrap).map_err(|error| broken(OPENS, error))?;
         let identity = &opened.identity;
         let is_ours = (identity.cluster, identity.replica, identity.directory_id);
         let found = || format!("it is {identity:?}");
@@ -150,7 +150,7 @@ impl Place<'_> {
         append(&mut *storage, &[first])?;
         expect(&*storage, 1, &[1; 5], READS)?;
         let reader = storage.reader();
-        let few = reader.entries(2, 5, 0).map_err(|it| broken(READS, it))?;
+        let few = reader.entries(2, 5, 0).map_err(|error| broken(READS, error))?;
         let found = || format!("without room it gave {} entries", few.len());
         ensure(few == [entry(2, 1)], READS, found)?;
         // Both replace something, and the second one also the end of the first.

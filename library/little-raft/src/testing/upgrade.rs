@@ -125,7 +125,7 @@ where
 
 fn reencoded<M: RawStateMachine>(mut step: Step) -> Result<Step, Broken> {
     let encoding = M::COMMAND_ENCODING;
-    let command = (encoding.decode)(&step.command).and_then(|it| (encoding.encode)(&it));
+    let command = (encoding.decode)(&step.command).and_then(|decoded| (encoding.encode)(&decoded));
     step.command = command.map_err(|error| step.failed(OLD_DECODES, error))?;
     Ok(step)
 }

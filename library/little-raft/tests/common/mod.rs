@@ -224,8 +224,8 @@ impl Group {
         until("a follower", || {
             let leader = Some(ReplicaId(self.leader()));
             let mut all = self.running().map(Replica::status);
-            let follower = all.find(|it| Some(it.id) != leader && it.leader == leader);
-            follower.map(|it| it.id.0)
+            let follower = all.find(|status| Some(status.id) != leader && status.leader == leader);
+            follower.map(|status| status.id.0)
         })
     }
 }
@@ -245,7 +245,7 @@ pub fn response<R, E>(pending: little_raft::Pending<Committed<R>, E>) -> Result<
 
 /// Stops replicas, and waits until their storages and addresses can be used again.
 pub fn stop<M: RawStateMachine>(replicas: impl IntoIterator<Item = Replica<M>>) {
-    let ends: Vec<_> = replicas.into_iter().map(|it| it.stop()).collect();
+    let ends: Vec<_> = replicas.into_iter().map(|replica| replica.stop()).collect();
     for end in ends {
         let _it_may_have_failed_before = outcome(end);
     }

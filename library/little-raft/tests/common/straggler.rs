@@ -57,10 +57,10 @@ impl Group {
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing())
-            .options(|it| (it.snapshot_entries, it.retained_entries) = (20, Some(20)))
+            .options(|options| (options.snapshot_entries, options.retained_entries) = (20, Some(20)))
             // A new leader first assumes that the slow replica is reachable, and would keep the log for it.
             .held_log_max(0)
-            .options(|it| it.snapshot_rate = Some(2 * STATE_BYTES))
+            .options(|options| options.snapshot_rate = Some(2 * STATE_BYTES))
             .adjust(|config| {
                 config.message_bytes_max = 128 << 10;
                 config.cache_bytes_max = 1 << 20;
@@ -108,7 +108,7 @@ impl Group {
 
 pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
     until("a leader", || {
-        let leads = |it: &&Replica<M>| it.status().state == State::Leader;
+        let leads = |replica: &&Replica<M>| replica.status().state == State::Leader;
         replicas.iter().position(leads)
     })
 }

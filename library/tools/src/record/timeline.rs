@@ -68,7 +68,7 @@ pub fn timeline_of(records: &[Record]) -> Result<Vec<TimedEvent>, PlayError> {
         record.play(&mut |now, step| story.goes_on(now, &step))?;
         all.append(&mut story.events);
     }
-    all.sort_by_key(|it| it.time);
+    all.sort_by_key(|event| event.time);
     Ok(all)
 }
 

@@ -100,7 +100,7 @@ fn p46_what_any_failed_operation_left_is_flushed_before_anything_is_built_on_it(
         let (mut wal, recovered) = open(&disk).unwrap_or_else(|error| panic!("{failing}: {error}"));
         let ops = disk.take_ops();
         let first = |wanted: &dyn Fn(&Op) -> bool| ops.iter().position(wanted);
-        let is_segment = |path: &Path| path.extension().is_some_and(|it| it == "log");
+        let is_segment = |path: &Path| path.extension().is_some_and(|extension| extension == "log");
         let removed = first(&|op| matches!(op, Op::Remove(path) if is_segment(path)));
         let flushed = first(&|op| matches!(op, Op::Sync(path) if path.ends_with("manifest")));
         removals += usize::from(removed.is_some());
@@ -150,7 +150,7 @@ fn a_log_that_must_be_kept_long_has_few_files() {
 }
 
 fn has_recycled_files(disk: &TestDisk) -> bool {
-    let is_recycled = |path: &PathBuf| path.extension().is_some_and(|it| it == "recycled");
+    let is_recycled = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "recycled");
     disk.paths().iter().any(is_recycled)
 }
 
@@ -404,7 +404,7 @@ fn a_segment_whose_first_batch_rotted_is_damage_also_if_the_next_one_lost_its_he
     let segments: Vec<_> = disk
         .paths()
         .into_iter()
-        .filter(|path| path.extension().is_some_and(|it| it == "log"))
+        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
         .collect();
     for pair in segments.windows(2) {
         let image = disk.after_kill();
@@ -434,7 +434,7 @@ fn a_prepared_segment_proves_that_the_first_batch_before_it_was_flushed() {
     }
     wal.maintenance().expect("upkeep");
     drop(wal);
-    let is_log = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
+    let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
     let mut segments: Vec<_> = disk.paths().into_iter().filter(is_log).collect();
     segments.pop().expect("it is prepared");
     let active = segments.pop().expect("it is active");

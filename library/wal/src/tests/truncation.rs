@@ -125,7 +125,7 @@ fn open_log_detects_lost_files() {
 fn repair_sees_the_readable_entries_or_an_error() {
     let (disk, wal) = finished(&[write(1, 3, 1)]);
     drop(wal);
-    let read = |disk: &TestDisk| DamagedDirectory::read(disk, Path::new(DIR)).map(|it| it.last);
+    let read = |disk: &TestDisk| DamagedDirectory::read(disk, Path::new(DIR)).map(|dir| dir.last);
     for path in files(&disk) {
         let image = disk.after_kill();
         image.fail_reads(&path);

@@ -158,7 +158,7 @@ fn judge(taken: &[Duration], rate: u32, duration: Duration) -> [(bool, String); 
     let seconds = || taken.iter().map(Duration::as_secs_f64);
     let count = taken.len().max(1) as f64;
     let mean = seconds().sum::<f64>() / count;
-    let variance = seconds().map(|it| (it - mean).powi(2)).sum::<f64>() / count;
+    let variance = seconds().map(|latency| (latency - mean).powi(2)).sum::<f64>() / count;
     let (slowest, deviation) = (slowest.as_secs_f64(), variance.sqrt());
     [
         (

@@ -60,7 +60,7 @@ impl Endpoints {
         };
         let endpoints = connection.endpoints.iter().map(endpoint);
         let endpoints: Vec<(String, Endpoint)> = endpoints.collect::<Result<_, _>>()?;
-        let has_tls = endpoints.iter().any(|(_, it)| is_tls(it));
+        let has_tls = endpoints.iter().any(|(_, endpoint)| is_tls(endpoint));
         let config = has_tls.then(|| connection.tls.config()).transpose()?;
         Ok(Self {
             endpoints,
@@ -147,7 +147,7 @@ impl Endpoints {
 
     /// Returns only the endpoint with this name.
     pub fn only(&self, name: &str) -> Self {
-        let named = self.endpoints.iter().filter(|(it, _)| it == name);
+        let named = self.endpoints.iter().filter(|(candidate, _)| candidate == name);
         Self {
             endpoints: named.cloned().collect(),
             ..self.clone()

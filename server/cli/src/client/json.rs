@@ -31,7 +31,7 @@ fn message(name: &str, message: &impl Message) -> Value {
 
 pub fn header(header: &Option<ResponseHeader>) -> Value {
     let header = header.as_ref();
-    header.map_or(Value::Null, |it| answer("ResponseHeader", it))
+    header.map_or(Value::Null, |header| answer("ResponseHeader", header))
 }
 
 pub fn only_header(of: &Option<ResponseHeader>) -> Value {
@@ -68,7 +68,7 @@ pub fn watch(answer: &WatchResponse) -> Value {
     let events = answer.events.iter();
     json!({
         "Header": header(&answer.header),
-        "Events": events.map(|it| message("mvccpb.Event", it)).collect::<Value>(),
+        "Events": events.map(|event| message("mvccpb.Event", event)).collect::<Value>(),
         "CompactRevision": answer.compact_revision,
         "Canceled": answer.canceled,
         "Created": answer.created,
@@ -101,7 +101,7 @@ pub fn hashes(answers: &[(String, HashKvResponse)]) -> Value {
 }
 
 pub fn alarms(alarms: &[AlarmMember]) -> Value {
-    let one = |it: &AlarmMember| json!({"memberID": it.member_id, "alarm": it.alarm});
+    let one = |alarm: &AlarmMember| json!({"memberID": alarm.member_id, "alarm": alarm.alarm});
     json!({"alarms": alarms.iter().map(one).collect::<Value>()})
 }
 

@@ -151,7 +151,7 @@ impl TimingArgs {
 }
 
 fn positive(text: &str) -> Result<Duration, String> {
-    if text.ends_with(|it: char| it.is_ascii_digit()) {
+    if text.ends_with(|c: char| c.is_ascii_digit()) {
         // A number without a unit is ambiguous: `serve` takes milliseconds, other flags here take seconds.
         return Err("write it with its unit, like 50ms".into());
     }

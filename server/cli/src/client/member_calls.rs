@@ -103,7 +103,7 @@ async fn leader(endpoints: &Endpoints) -> Result<(String, u64), ClientError> {
         let answer = client.status(StatusRequest {}).await;
         answer.map(Response::into_inner)
     };
-    let own_id = |answer: &StatusResponse| answer.header.as_ref().map_or(0, |it| it.member_id);
+    let own_id = |answer: &StatusResponse| answer.header.as_ref().map_or(0, |header| header.member_id);
     let mut failures = Vec::new();
     for (endpoint, answer) in endpoints.each(call).await {
         match answer {

@@ -320,7 +320,7 @@ impl Printer {
             let cells = is_witness.iter().map(bool::to_string);
             rows.iter_mut()
                 .zip(cells)
-                .for_each(|(row, it)| row.push(it));
+                .for_each(|(row, cell)| row.push(cell));
         }
         match self.format {
             OutputFormat::Simple => {

@@ -141,14 +141,14 @@ pub async fn user(
             (
                 name.clone(),
                 format!("User {name} created"),
-                added.map(|it| it.header),
+                added.map(|response| response.header),
             )
         }
         UserCommand::Delete { name } => {
             let request = AuthUserDeleteRequest { name: name.clone() };
             let deleted = ask!(endpoints, Kind::Write, AuthClient.user_delete(request));
             let done = format!("User {name} deleted");
-            (name, done, deleted.map(|it| it.header))
+            (name, done, deleted.map(|response| response.header))
         }
         UserCommand::Passwd { name, source } => {
             let request = AuthUserChangePasswordRequest {
@@ -161,21 +161,21 @@ pub async fn user(
                 Kind::Write,
                 AuthClient.user_change_password(request)
             );
-            (name, "Password updated".into(), changed.map(|it| it.header))
+            (name, "Password updated".into(), changed.map(|response| response.header))
         }
         UserCommand::GrantRole { name, role } => {
             let done = format!("Role {role} is granted to user {name}");
             let both = format!("{name} {role}");
             let request = AuthUserGrantRoleRequest { user: name, role };
             let granted = ask!(endpoints, Kind::Write, AuthClient.user_grant_role(request));
-            (both, done, granted.map(|it| it.header))
+            (both, done, granted.map(|response| response.header))
         }
         UserCommand::RevokeRole { name, role } => {
             let done = format!("Role {role} is revoked from user {name}");
             let both = format!("{name} {role}");
             let request = AuthUserRevokeRoleRequest { name, role };
             let revoked = ask!(endpoints, Kind::Write, AuthClient.user_revoke_role(request));
-            (both, done, revoked.map(|it| it.header))
+            (both, done, revoked.map(|response| response.header))
         }
     };
     printer.done(&done, &header.map_err(|error| error.about(name))?)

@@ -152,7 +152,7 @@ impl Session<'_> {
     /// Begins all watches at the first endpoint that can serve them. Waits for one if there is none.
     async fn open(&mut self) -> Result<Stream, ClientError> {
         let watches = self.watches.values();
-        let created = watches.map(|it| RequestUnion::CreateRequest(it.request.clone()));
+        let created = watches.map(|watch| RequestUnion::CreateRequest(watch.request.clone()));
         let requests: Vec<WatchRequest> = created.map(request).collect();
         let mut has_told = false;
         loop {

@@ -103,7 +103,7 @@ impl Stage {
         // A member that was killed still has its seat, and its data.
         let is_free = |seat: &usize| {
             let url = format!("http://{}", replicas.peer_address(*seat));
-            let is_member = members.iter().any(|it| it.peer_ur_ls.contains(&url));
+            let is_member = members.iter().any(|member| member.peer_ur_ls.contains(&url));
             !is_member && replicas.pid(*seat).is_none()
         };
         let Some(seat) = (COUNT..SEATS).find(is_free) else {

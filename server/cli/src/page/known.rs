@@ -72,7 +72,7 @@ impl Known {
                 (false, false) => Part::Voter,
             };
         }
-        let is_member = |known: &String| members.iter().any(|it| id(it.id) == *known);
+        let is_member = |known: &String| members.iter().any(|member| id(member.id) == *known);
         self.replicas
             .retain(|known, last| is_member(known) || last.is_heard());
         for (known, last) in &mut self.replicas {
@@ -86,7 +86,7 @@ impl Known {
     pub fn frame(&mut self, time: f64) -> Frame {
         let replicas = self.replicas.values().map(|last| self.shown(last));
         let mut replicas: Vec<Replica> = replicas.collect();
-        replicas.sort_by_key(|it| (it.name.len(), it.name.clone()));
+        replicas.sort_by_key(|replica| (replica.name.len(), replica.name.clone()));
         Frame {
             time,
             replicas,
@@ -113,10 +113,10 @@ impl Known {
 
     /// Returns how far a follower's log is durable, if it answers its leader.
     fn flushed_at(&self, id: &str) -> Option<u64> {
-        let leaders = self.replicas.values().filter(|it| it.is_heard());
-        let leaders = leaders.filter(|it| it.replica.state == State::Leader);
-        let mut followers = leaders.flat_map(|it| &it.replica.followers);
-        followers.find(|it| it.id == id).map(|it| it.flushed)
+        let leaders = self.replicas.values().filter(|last| last.is_heard());
+        let leaders = leaders.filter(|last| last.replica.state == State::Leader);
+        let mut followers = leaders.flat_map(|last| &last.replica.followers);
+        followers.find(|follower| follower.id == id).map(|follower| follower.flushed)
     }
 }
 
@@ -187,9 +187,9 @@ mod tests {
             member(2, true, false),
             member(3, false, true),
         ]);
-        let parts = |frame: Frame| frame.replicas.into_iter().map(|it| (it.part, it.condition));
+        let parts = |frame: Frame| frame.replicas.into_iter().map(|replica| (replica.part, replica.condition));
         let shown: Vec<_> = parts(known.frame(0.0)).collect();
-        let silent = [Part::Voter, Part::Learner, Part::Witness].map(|it| (it, Condition::Silent));
+        let silent = [Part::Voter, Part::Learner, Part::Witness].map(|role| (role, Condition::Silent));
         assert_eq!(shown, silent);
 
         let mut leader = said("1", 1.0, 1, 7);

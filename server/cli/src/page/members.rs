@@ -97,13 +97,13 @@ async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<News>
         };
         known.retain(|id, (urls, task)| {
             let mut all = members.iter();
-            let stays = all.any(|it| it.id == *id && it.client_ur_ls == *urls);
+            let stays = all.any(|member| member.id == *id && member.client_ur_ls == *urls);
             if !stays {
                 task.abort();
             }
             stays
         });
-        for member in members.iter().filter(|it| !it.client_ur_ls.is_empty()) {
+        for member in members.iter().filter(|member| !member.client_ur_ls.is_empty()) {
             known.entry(member.id).or_insert_with(|| {
                 let urls = member.client_ur_ls.clone();
                 let listen = listen(member.id, urls.clone(), Arc::clone(&connect), tell.clone());

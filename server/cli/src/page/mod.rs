@@ -60,7 +60,7 @@ impl Followed {
     /// Returns what has happened, and then the group, moment by moment.
     pub async fn watch(&self) -> impl Stream<Item = Arc<Frame>> + Send + use<> {
         // The past comes at once, and is more than a watcher may leave unread.
-        drop(self.has_past.clone().wait_for(|it| *it).await);
+        drop(self.has_past.clone().wait_for(|loaded| *loaded).await);
         let (past, now) = self.moments.watch();
         stream::iter(past).chain(now)
     }
@@ -108,8 +108,8 @@ async fn past(members: &mut Members, known: &mut Known) -> Vec<Said> {
     {
         match &news {
             News::Members(members) => {
-                let reachable = members.iter().filter(|it| !it.client_ur_ls.is_empty());
-                awaited = Some(reachable.map(|it| it.id).collect());
+                let reachable = members.iter().filter(|member| !member.client_ur_ls.is_empty());
+                awaited = Some(reachable.map(|member| member.id).collect());
             }
             News::Said(id, _) | News::Lost(id) => drop(answered.insert(*id)),
         }

@@ -114,7 +114,7 @@ impl Auth for Api {
             self.check_root(&caller)?;
         }
         let user = auth.user(&name).ok_or(AuthRefusal::UserNotFound);
-        let roles = user.map_err(|it| refused(it.into()))?.roles.clone();
+        let roles = user.map_err(|refusal| refused(refusal.into()))?.roles.clone();
         Ok(Response::new(AuthUserGetResponse { header, roles }))
     }
 
@@ -124,7 +124,7 @@ impl Auth for Api {
     ) -> Result<Response<AuthUserListResponse>, Status> {
         let header = self.look(request).await?.0;
         let auth = self.reader.auth();
-        let users = auth.users.iter().map(|it| it.name.clone()).collect();
+        let users = auth.users.iter().map(|user| user.name.clone()).collect();
         Ok(Response::new(AuthUserListResponse { header, users }))
     }
 
@@ -136,12 +136,12 @@ impl Auth for Api {
         let caller = caller(&request);
         let (header, AuthRoleGetRequest { role }) = self.look(request).await?;
         let auth = self.reader.auth();
-        let own = auth.user(&caller.user).map(|it| &it.roles[..]);
+        let own = auth.user(&caller.user).map(|user| &user.roles[..]);
         if !own.unwrap_or_default().contains(&role) {
             self.check_root(&caller)?;
         }
         let found = auth.role(&role).ok_or(AuthRefusal::RoleNotFound);
-        let mut perm = found.map_err(|it| refused(it.into()))?.permissions.clone();
+        let mut perm = found.map_err(|refusal| refused(refusal.into()))?.permissions.clone();
         if role == ROOT {
             perm = vec![everything()];
         }
@@ -154,7 +154,7 @@ impl Auth for Api {
     ) -> Result<Response<AuthRoleListResponse>, Status> {
         let header = self.look(request).await?.0;
         let auth = self.reader.auth();
-        let roles = auth.roles.iter().map(|it| it.name.clone()).collect();
+        let roles = auth.roles.iter().map(|role| role.name.clone()).collect();
         Ok(Response::new(AuthRoleListResponse { header, roles }))
     }
 
@@ -240,9 +240,9 @@ impl Api {
         name: &str,
         password: String,
     ) -> Result<bool, Status> {
-        let hash = auth.user(name).map(|it| it.password_hash.clone());
+        let hash = auth.user(name).map(|user| user.password_hash.clone());
         // The same time passes for a name that doesn't exist.
-        let hash = hash.filter(|it| !it.is_empty());
+        let hash = hash.filter(|hash| !hash.is_empty());
         let (exists, hash) = (hash.is_some(), hash.unwrap_or_else(|| NOBODYS_HASH.into()));
         let verify = move || bcrypt::verify(password, &hash).unwrap_or(false);
         let is_user = self.work.passwords.run(connection.origin, verify).await? && exists;

@@ -75,7 +75,7 @@ impl Credentials {
         Self {
             token: token.cloned(),
             claims: OnceLock::new(),
-            common_name: connection.and_then(|it| it.common_name.clone()),
+            common_name: connection.and_then(|connection| connection.common_name.clone()),
         }
     }
 }
@@ -88,7 +88,7 @@ impl Api {
     pub(super) fn check_root(&self, caller: &Caller) -> Result<(), Status> {
         let auth = self.reader.auth();
         let rights = auth.rights(caller);
-        rights.and_then(|it| it.root()).map_err(refused)
+        rights.and_then(|granted| granted.root()).map_err(refused)
     }
 
     /// Returns the caller of a request.
@@ -127,9 +127,9 @@ impl Api {
 
     fn caller(&self, auth: &Auth, credentials: &Credentials) -> Result<Caller, Status> {
         let token = credentials.token.as_ref();
-        let token = token.map(|it| it.to_str().unwrap_or_default());
+        let token = token.map(|value| value.to_str().unwrap_or_default());
         // Clients for HTTP put this before it.
-        match token.map(|it| it.strip_prefix("Bearer ").unwrap_or(it)) {
+        match token.map(|value| value.strip_prefix("Bearer ").unwrap_or(value)) {
             None | Some("") => {
                 let name = credentials.common_name.as_deref();
                 let name = name.filter(|_| self.certificates_name_users);

@@ -123,10 +123,10 @@ impl Api {
         let id = config::replica_id(&peer.url);
         let before = self.fresh_status().await?;
         refuse_used(&before, &peer.address, None)?;
-        if before.members.iter().any(|it| it.id == id) {
+        if before.members.iter().any(|member| member.id == id) {
             return Err(status::member_exists());
         }
-        let learners = before.members.iter().filter(|it| only_learns(it)).count();
+        let learners = before.members.iter().filter(|member| only_learns(member)).count();
         match part {
             Part::Learner if learners >= self.access.learners_max => {
                 return Err(status::too_many_learners());
@@ -144,7 +144,7 @@ impl Api {
         self.node.change_members(change.once_committed()).await?;
         tracing::info!(%id, peer = peer.url, "a member was added");
         let members = self.members();
-        let added = members.iter().find(|it| it.id == id.0);
+        let added = members.iter().find(|member| member.id == id.0);
         Ok(MemberAddResponse {
             header: self.header_of_members(),
             member: added.map(|added| Member {
@@ -198,7 +198,7 @@ impl Api {
 }
 
 fn find(status: &ReplicaStatus, id: ReplicaId) -> Result<&GroupMember, Status> {
-    let member = status.members.iter().find(|it| it.id == id);
+    let member = status.members.iter().find(|member| member.id == id);
     member.ok_or_else(status::member_not_found)
 }
 
@@ -210,8 +210,8 @@ fn refuse_used(
     let mut others = status
         .members
         .iter()
-        .filter(|it| Some(it.id) != by_others_than);
-    match others.any(|it| config::is_same(&it.address, address)) {
+        .filter(|member| Some(member.id) != by_others_than);
+    match others.any(|member| config::is_same(&member.address, address)) {
         true => Err(status::peer_urls_exist()),
         false => Ok(()),
     }

@@ -74,7 +74,7 @@ async fn only_grpc() -> Response {
 
 async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
-    let page = origin.as_ref().map(|it| it.to_str().unwrap_or_default());
+    let page = origin.as_ref().map(|value| value.to_str().unwrap_or_default());
     if matches!(dispatcher.content, Content::All | Content::Grpc) && is_grpc(&request) {
         // `*` is not enough here: the name in a browser's certificate may stand for a user.
         return match page.is_none_or(|page| dispatcher.access.origins.names(page)) {
@@ -103,11 +103,11 @@ impl Dispatcher {
     fn allows_host(&self, request: &Request) -> bool {
         let connection = request.extensions().get::<Connection>();
         // A browser refuses a certificate that is for another name.
-        if connection.is_some_and(|it| it.is_tls) {
+        if connection.is_some_and(|connection| connection.is_tls) {
             return true;
         }
         let authority = authority(request);
-        let host = authority.as_ref().map_or("", |it| it.host());
+        let host = authority.as_ref().map_or("", |authority| authority.host());
         let (host, listed) = (host.trim_matches(['[', ']']), &self.access.hosts);
         match self.content {
             // As in etcd: probes and collectors ask by any address.
@@ -122,13 +122,13 @@ impl Dispatcher {
     /// Returns whether no attacker can have given this host the server's address.
     fn is_own(&self, host: &str) -> bool {
         let mut own = self.own_hosts.iter();
-        host.parse::<IpAddr>().is_ok() || own.any(|it| it.eq_ignore_ascii_case(host))
+        host.parse::<IpAddr>().is_ok() || own.any(|name| name.eq_ignore_ascii_case(host))
     }
 
     /// Returns whether a web page may ask. Only the port of the page that shows the group has scripts of its own. Elsewhere, a page
     /// with the port's own name has got that name by DNS rebinding.
     fn allows_page(&self, origin: &str, request: &Request) -> bool {
-        let is_same = |own: Authority| origin.split_once("://").is_some_and(|it| own == it.1);
+        let is_same = |own: Authority| origin.split_once("://").is_some_and(|parts| own == parts.1);
         let is_own = self.content == Content::Page && authority(request).is_some_and(is_same);
         is_own || self.access.origins.allows(origin)
     }

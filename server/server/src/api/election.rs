@@ -42,7 +42,7 @@ impl Election for Elections {
             lease: place.lease,
         };
         // Whoever campaigns again may have another value now.
-        if place.before.as_ref().is_some_and(|it| it.value != value) {
+        if place.before.as_ref().is_some_and(|previous| previous.value != value) {
             self.0.proclaim(&caller, &leader, value).await?;
         }
         place.wait(&name).await?;

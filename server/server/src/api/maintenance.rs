@@ -114,7 +114,7 @@ impl Maintenance for Api {
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
         let revision = request.into_inner().revision;
-        let hash = self.checksum(move |it| it.hash_at(revision)).await?;
+        let hash = self.checksum(move |reader| reader.hash_at(revision)).await?;
         Ok(Response::new(HashKvResponse {
             header: Some(self.header(self.reader.revision())),
             hash: hash.hash,
@@ -168,7 +168,7 @@ impl Maintenance for Api {
         if now.state != State::Leader {
             return Err(status::not_leader());
         }
-        match now.members.iter().find(|it| it.id == to) {
+        match now.members.iter().find(|member| member.id == to) {
             Some(member) if member.witness => return Err(status::witness_cant_lead()),
             Some(member) if member.role == Some(Role::Voter) => {}
             _ => return Err(status::bad_transferee()),
@@ -202,10 +202,10 @@ impl Api {
 fn check_downgrade(version: &str) -> Result<(), Status> {
     let numbers = |text: &str| {
         text.split('.')
-            .map(|it| it.parse().ok())
+            .map(|part| part.parse().ok())
             .collect::<Option<Vec<u64>>>()
     };
-    let wanted = numbers(version).filter(|it| (2..=3).contains(&it.len()));
+    let wanted = numbers(version).filter(|parts| (2..=3).contains(&parts.len()));
     let wanted = wanted.ok_or_else(status::bad_downgrade_format)?;
     let ours = numbers(ETCD_VERSION).expect("it has only numbers");
     match wanted[0] == ours[0] && wanted[1] + 1 == ours[1] {

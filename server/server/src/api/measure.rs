@@ -73,7 +73,7 @@ impl Calls {
             let counters = Method {
                 started: metrics.started.with_label_values(&labels),
                 handled,
-                seconds: seconds.map(|it| it.with_label_values(&labels)),
+                seconds: seconds.map(|histograms| histograms.with_label_values(&labels)),
             };
             (format!("/{service}/{}", method.name()), Arc::new(counters))
         });
@@ -101,7 +101,7 @@ impl Calls {
             method: Arc::clone(method),
             begun: Instant::now(),
             code: CANCELED,
-            span: traces.and_then(|it| it.begin(name, request.headers())),
+            span: traces.and_then(|tracer| tracer.begin(name, request.headers())),
         };
         let request = request.map(|body| counted(body, &self.received, None));
         let response = match &call.span {

@@ -20,7 +20,7 @@ impl Api {
     }
 
     pub(super) fn listed(&self, members: &[little_raft::cluster::Member]) -> Vec<Member> {
-        members.iter().map(|it| self.member(it)).collect()
+        members.iter().map(|member| self.member(member)).collect()
     }
 
     fn member(&self, member: &little_raft::cluster::Member) -> Member {

@@ -84,12 +84,12 @@ impl Place {
             )
             .await?;
         let before = entered.responses.into_iter().find_map(found);
-        let revision = entered.header.as_ref().map_or(0, |it| it.revision);
+        let revision = entered.header.as_ref().map_or(0, |header| header.revision);
         Ok(Self {
             api: Arc::clone(api),
             caller,
             key,
-            created: before.as_ref().map_or(revision, |it| it.create_revision),
+            created: before.as_ref().map_or(revision, |kv| kv.create_revision),
             lease,
             header: entered.header,
             before,

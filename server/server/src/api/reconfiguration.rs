@@ -20,8 +20,8 @@ impl Api {
     /// majority must be alive. The new voter counts as alive. (etcd wants every voter alive, because a new one votes
     /// at once there.)
     pub(super) async fn check_addition(&self, before: &ReplicaStatus) -> Result<(), Status> {
-        let voters: Vec<&Member> = before.members.iter().filter(|it| will_vote(it)).collect();
-        let started = voters.iter().filter(|it| self.has_run(it)).count();
+        let voters: Vec<&Member> = before.members.iter().filter(|member| will_vote(member)).collect();
+        let started = voters.iter().filter(|member| self.has_run(member)).count();
         let after = voters.len() + 1;
         // A single voter may always add a second one: no majority is lost that was there.
         if voters.len() > 1 && started < majority(after) {
@@ -41,9 +41,9 @@ impl Api {
         before: &ReplicaStatus,
         leaves: ReplicaId,
     ) -> Result<(), Status> {
-        let voters: Vec<&Member> = before.members.iter().filter(|it| votes(it)).collect();
-        let rest: Vec<&Member> = voters.into_iter().filter(|it| it.id != leaves).collect();
-        let started = rest.iter().filter(|it| self.has_run(it)).count();
+        let voters: Vec<&Member> = before.members.iter().filter(|member| votes(member)).collect();
+        let rest: Vec<&Member> = voters.into_iter().filter(|member| member.id != leaves).collect();
+        let started = rest.iter().filter(|member| self.has_run(member)).count();
         if rest.is_empty() || started < majority(rest.len()) {
             return Err(status::not_enough_started());
         }

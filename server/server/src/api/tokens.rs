@@ -75,7 +75,7 @@ impl Api {
     /// Returns a token for a user whose password is right. A member that has just started may have to publish its key first.
     pub(super) async fn token(&self, auth: &Auth, user: &str) -> Result<String, Status> {
         let own = self.own_attributes();
-        let public = own.token_key.as_ref().map(|it| it.public.clone());
+        let public = own.token_key.as_ref().map(|key| key.public.clone());
         if public.is_some() && public != self.token_key(own.id) {
             self.node.propose(Kind::Attributes(own)).await?;
         }
@@ -97,7 +97,7 @@ impl Api {
     fn token_key(&self, member: u64) -> Option<Bytes> {
         let key = self.reader.attributes().get(&member)?.token_key.clone()?;
         let members = self.node.status().members;
-        let is_member = members.iter().any(|it| it.id.0 == member);
+        let is_member = members.iter().any(|known| known.id.0 == member);
         (is_member && key.cluster_id == self.node.cluster_id()).then_some(key.public)
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn vars(status: &Status) -> Value {
         State::Leader => "StateLeader",
     };
     let followers = status.followers.iter();
-    let progress: Map<_, _> = followers.map(|it| (hex(it.id), progress(it))).collect();
+    let progress: Map<_, _> = followers.map(|follower| (hex(follower.id), progress(follower))).collect();
     json!({
         "file_descriptor_limit": getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
         "raft.status": {

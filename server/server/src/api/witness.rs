@@ -124,7 +124,7 @@ impl Witness {
         let status = self.status();
         let leader = status
             .leader
-            .and_then(|leader| status.members.iter().find(|it| it.id == leader));
+            .and_then(|leader| status.members.iter().find(|member| member.id == leader));
         let text = match leader {
             None => format!("{NO_DATA}: ask another one; no leader is known"),
             Some(leader) => {

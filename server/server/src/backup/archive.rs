@@ -80,7 +80,7 @@ pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), Snap
             let url = url
                 .or(archive_url)
                 .expect("the command line needs one of them");
-            let contents = key.open(&url).and_then(|it| it.contents());
+            let contents = key.open(&url).and_then(|archive| archive.contents());
             print(&contents.map_err(PastError::from)?.to_string())
         }
         ArchiveCommand::Deletions {
@@ -109,7 +109,7 @@ pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), Snap
             let store =
                 moment.replay(&archive.map_err(PastError::from)?, None, &env::temp_dir())?;
             let read = store.past.machine().reader().range(&request);
-            let (page, revision) = read.map_err(|it| ClientError::from(refused(it)))?;
+            let (page, revision) = read.map_err(|refusal| ClientError::from(refused(refusal)))?;
             eprintln!("{}", store.describe());
             Ok(print_range(connection, &keys, &page.response(revision))?)
         }

@@ -80,7 +80,7 @@ fn describe(burst: &Burst) -> String {
 }
 
 fn cause(command: Bytes) -> Cause {
-    match Command::decode(command).map(|it| it.kind) {
+    match Command::decode(command).map(|command| command.kind) {
         Ok(Some(Kind::LeaseRevoke(_) | Kind::ExpireLease(_))) => Cause::Lease,
         _ => Cause::Request,
     }

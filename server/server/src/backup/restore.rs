@@ -63,7 +63,7 @@ impl RestoreArgs {
         let source = &self.backup.file;
         match source
             .to_str()
-            .filter(|it| it.contains("://") || source.is_dir())
+            .filter(|url| url.contains("://") || source.is_dir())
         {
             None if self.moment.is_given() || self.history.is_some() => {
                 Err(RestoreError::NoArchive(source.clone()))
@@ -187,7 +187,7 @@ fn build(
 ) -> Result<(WorkDir, Restored, String), RestoreError> {
     let (own, members) = args.member.initial_members()?;
     let member = |state: &str| {
-        let members = members.iter().map(|it| (it.id, &it.peer_address));
+        let members = members.iter().map(|member| (member.id, &member.peer_address));
         Restoration::new(own.id, members, state).cluster_token(&args.member.initial_cluster_token)
     };
     let (url, data_dir) = (args.archive_url()?, args.data_dir());
@@ -220,7 +220,7 @@ fn from_file(
     member: impl Fn(&str) -> Restoration,
     dir: &Path,
 ) -> Result<Made, RestoreError> {
-    let backup = Backup::open(&args.backup).map_err(|it| args.of_file(it))?;
+    let backup = Backup::open(&args.backup).map_err(|error| args.of_file(error))?;
     let usual = if backup.is_etcds() { None } else { Some(BUMP) };
     let (bump, summary) = (args.bump_revision.or(usual), backup.content.summary);
     let mut member = member(&format!("{:x}-{:x}", summary.revision, summary.hash));
@@ -244,7 +244,7 @@ fn from_archive(
     dir: &Path,
 ) -> Result<Made, RestoreError> {
     let archive = args.moment.moment.open(url);
-    let archive = archive.and_then(|it| args.access.apply(it, args.history.is_none()));
+    let archive = archive.and_then(|archive| args.access.apply(archive, args.history.is_none()));
     let archive = archive.map_err(PastError::from)?;
     let old = args.moment.replay(&archive, args.history, dir)?;
     let headroom = args.bump_revision.unwrap_or(BUMP);
@@ -309,7 +309,7 @@ fn holds_something(dir: &Path) -> bool {
     // A new volume has the second.
     let is_ours = |name: &OsStr| name == RESTORING || name == "lost+found";
     match fs::read_dir(dir) {
-        Ok(mut entries) => entries.any(|it| it.map_or(true, |it| !is_ours(&it.file_name()))),
+        Ok(mut entries) => entries.any(|entry| entry.map_or(true, |entry| !is_ours(&entry.file_name()))),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
 }

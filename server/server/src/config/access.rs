@@ -60,7 +60,7 @@ impl AccessArgs {
             origins: AllowList::new(self.cors.as_deref()),
             hosts: AllowList::new(self.host_whitelist.as_deref()),
             has_gateway: self.enable_grpc_gateway,
-            calls_max: Some(self.max_concurrent_streams).filter(|it| *it > 0),
+            calls_max: Some(self.max_concurrent_streams).filter(|limit| *limit > 0),
             learners_max: self.experimental_max_learners.unwrap_or(self.max_learners),
         }
     }
@@ -69,7 +69,7 @@ impl AccessArgs {
 impl AllowList {
     fn new(flag: Option<&str>) -> Self {
         let names = flag.into_iter().flat_map(listed);
-        Self(names.map(|it| it.trim_end_matches('/').into()).collect())
+        Self(names.map(|name| name.trim_end_matches('/').into()).collect())
     }
 
     /// Returns whether the flag was given.
@@ -79,7 +79,7 @@ impl AllowList {
 
     /// Returns whether the list has this very name.
     pub fn names(&self, name: &str) -> bool {
-        self.0.iter().any(|it| it.eq_ignore_ascii_case(name))
+        self.0.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
     }
 
     /// Returns whether the list has this name, or `*`.

@@ -10,7 +10,7 @@ use super::urls::Url;
 pub(super) fn url(listens: Url<'_>, own: &InitialMember) -> String {
     let scheme = if listens.is_tls { "https" } else { "http" };
     let (host, port) = halves(listens.authority);
-    if !literal(host).is_some_and(|it| it.is_unspecified()) {
+    if !literal(host).is_some_and(|address| address.is_unspecified()) {
         return format!("{scheme}://{host}:{port}");
     }
     let (peer_host, _) = halves(&own.peer_address);

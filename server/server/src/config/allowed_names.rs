@@ -21,7 +21,7 @@ impl AllowedNames {
     pub(crate) fn allow(&self, certificate: &[u8]) -> bool {
         match self {
             Self::Common(names) => {
-                common_name(certificate).is_some_and(|own| listed(names).any(|it| it == own))
+                common_name(certificate).is_some_and(|own| listed(names).any(|allowed| allowed == own))
             }
             Self::Hosts(hosts) => listed(hosts).any(|host| match ServerName::try_from(host) {
                 Ok(host) => is_valid_for(certificate, &host),
@@ -41,7 +41,7 @@ pub(crate) fn common_name(certificate: &[u8]) -> Option<String> {
 fn is_valid_for(certificate: &[u8], host: &ServerName<'_>) -> bool {
     let certificate = CertificateDer::from(certificate);
     let parsed = ParsedCertificate::try_from(&certificate);
-    parsed.is_ok_and(|it| verify_server_name(&it, host).is_ok())
+    parsed.is_ok_and(|certificate| verify_server_name(&certificate, host).is_ok())
 }
 
 /// Returns whether a certificate has this very text among its host names, such as `*.example.com`.
@@ -49,6 +49,6 @@ fn has_pattern(certificate: &[u8], pattern: &str) -> bool {
     X509Certificate::from_der(certificate).is_ok_and(|(_, certificate)| {
         let names = certificate.subject_alternative_name().ok().flatten();
         let pattern = GeneralName::DNSName(pattern);
-        names.is_some_and(|it| it.value.general_names.contains(&pattern))
+        names.is_some_and(|extension| extension.value.general_names.contains(&pattern))
     })
 }

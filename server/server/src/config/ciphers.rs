@@ -37,15 +37,15 @@ impl CipherArgs {
         let mut suites = provider().cipher_suites;
         if let Some(names) = &self.cipher_suites {
             let named = named(names, &suites)?;
-            suites.retain(|it| it.tls13().is_some() || named.contains(it));
+            suites.retain(|suite| suite.tls13().is_some() || named.contains(suite));
         }
-        suites.retain(|it| match it.tls13() {
+        suites.retain(|suite| match suite.tls13() {
             Some(_) => self.tls_max_version == TlsVersion::Tls13,
             None => self.tls_min_version == TlsVersion::Tls12,
         });
         match suites.is_empty() {
             true => Err(ConfigError::NoTlsVersion),
-            false => Ok(suites.iter().map(|it| it.suite().into()).collect()),
+            false => Ok(suites.iter().map(|suite| suite.suite().into()).collect()),
         }
     }
 }
@@ -58,7 +58,7 @@ fn named(
     let mut found = Vec::new();
     for wanted in listed(names) {
         // Go has the names with ChaCha20 also without their hash.
-        let is_meant = |it: &&_| [wanted.into(), format!("{wanted}_SHA256")].contains(&name(it));
+        let is_meant = |suite: &&_| [wanted.into(), format!("{wanted}_SHA256")].contains(&name(suite));
         match all.iter().find(is_meant) {
             Some(suite) => found.push(*suite),
             None => tracing::warn!("--cipher-suites: this server doesn't have {wanted}"),

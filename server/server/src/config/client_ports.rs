@@ -69,7 +69,7 @@ pub(super) fn of(
         ("--listen-metrics-urls", metrics, Content::Metrics),
         ("--listen-page-urls", &args.listen_page_urls, Content::Page),
     ] {
-        for url in urls.iter().flat_map(|it| listed(it)) {
+        for url in urls.iter().flat_map(|list| listed(list)) {
             ports.push(client_port(flag, url, content, certificates.as_ref())?);
         }
     }
@@ -110,7 +110,7 @@ fn client_port(
     let certificates = certificates.filter(|_| is_tls).cloned();
     Ok(ClientPort {
         flag,
-        host: parse(flag, url).ok().map(|it| it.host().into()),
+        host: parse(flag, url).ok().map(|parts| parts.host().into()),
         address,
         certificates,
         is_open: !is_tls,
@@ -123,7 +123,7 @@ fn joined(urls: Vec<ClientPort>) -> Vec<ClientPort> {
     let mut ports: Vec<ClientPort> = Vec::new();
     for url in urls {
         let is_same =
-            |it: &&mut ClientPort| (&it.address, it.content) == (&url.address, url.content);
+            |port: &&mut ClientPort| (&port.address, port.content) == (&url.address, url.content);
         match ports.iter_mut().find(is_same) {
             Some(port) => {
                 port.is_open |= url.is_open;

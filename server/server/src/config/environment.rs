@@ -38,17 +38,17 @@ pub(crate) fn warnings(names: impl IntoIterator<Item = String>) -> Vec<String> {
     let listed = serve.get_arguments().filter(|arg| !arg.is_hide_set());
     let listed: Vec<String> = listed.filter_map(variable).collect();
     let warning = |name: String| {
-        let prefix = [OURS, ETCDS].into_iter().find(|it| name.starts_with(it))?;
+        let prefix = [OURS, ETCDS].into_iter().find(|prefix| name.starts_with(prefix))?;
         let setting = &name[prefix.len()..];
-        let is_known = known.iter().any(|it| it == setting);
+        let is_known = known.iter().any(|flag| flag == setting);
         (!is_known).then(|| {
             let nearest = nearest(setting, &listed);
-            let meant = nearest.map(|it| format!("; did you mean {prefix}{it}?"));
+            let meant = nearest.map(|flag| format!("; did you mean {prefix}{flag}?"));
             let meant = meant.unwrap_or_default();
             format!("the environment variable {name} names no setting, and has no effect{meant}")
         })
     };
-    let names = names.into_iter().filter(|it| it != UNSUPPORTED_ARCH);
+    let names = names.into_iter().filter(|name| name != UNSUPPORTED_ARCH);
     names.filter_map(warning).collect()
 }
 
@@ -58,10 +58,10 @@ fn variable(arg: &Arg) -> Option<String> {
 
 /// Returns the setting whose name is most like this one, if any is.
 pub(crate) fn nearest<'a>(name: &str, settings: &'a [String]) -> Option<&'a String> {
-    let likeness = settings.iter().map(|it| (strsim::jaro(name, it), it));
+    let likeness = settings.iter().map(|flag| (strsim::jaro(name, flag), flag));
     let alike = likeness.filter(|(likeness, _)| *likeness > ALIKE);
     let nearest = alike.max_by(|one, other| one.0.total_cmp(&other.0));
-    nearest.map(|(_, it)| it)
+    nearest.map(|(_, flag)| flag)
 }
 
 #[cfg(test)]

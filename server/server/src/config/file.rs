@@ -124,7 +124,7 @@ fn warning(serve: &Command, name: &str) -> String {
     let listed: Vec<String> = listed
         .filter_map(|arg| Some(arg.get_long()?.into()))
         .collect();
-    let meant = nearest(name, &listed).map(|it| format!("; did you mean {it}?"));
+    let meant = nearest(name, &listed).map(|flag| format!("; did you mean {flag}?"));
     let meant = meant.unwrap_or_default();
     format!("{name} names no setting, and has no effect{meant}")
 }

@@ -59,6 +59,6 @@ impl HealingArgs {
 
     /// Returns the time between two passes, if there are any.
     pub(super) fn scrub_interval(&self) -> Option<Duration> {
-        Some(self.scrub_interval).filter(|it| self.heal && !it.is_zero())
+        Some(self.scrub_interval).filter(|interval| self.heal && !interval.is_zero())
     }
 }

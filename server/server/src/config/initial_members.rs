@@ -54,7 +54,7 @@ impl MemberArgs {
             &self.initial_advertise_peer_urls,
         )?;
         let initial_members = all(self, own_url)?;
-        let own = initial_members.iter().find(|it| it.name == self.name);
+        let own = initial_members.iter().find(|member| member.name == self.name);
         let own = own.ok_or_else(|| not_in_cluster(self, &initial_members))?;
         Ok((own.clone(), initial_members))
     }
@@ -71,8 +71,8 @@ impl MemberArgs {
         let flag = "--initial-advertise-peer-urls";
         let peer_url = single(flag, &self.initial_advertise_peer_urls)?;
         let id = identity.replica;
-        let member = identity.initial_members.iter().find(|it| it.id == id);
-        let address = member.map_or(authority(flag, peer_url)?, |it| &it.address);
+        let member = identity.initial_members.iter().find(|member| member.id == id);
+        let address = member.map_or(authority(flag, peer_url)?, |member| &member.address);
         let own = InitialMember {
             id,
             name: self.name.clone(),
@@ -80,10 +80,10 @@ impl MemberArgs {
             peer_address: address.into(),
             is_witness: false,
         };
-        let named = self.initial_cluster.iter().flat_map(|it| listed(it));
+        let named = self.initial_cluster.iter().flat_map(|list| listed(list));
         let named = named.filter_map(|entry| initial_member_in(entry).ok());
         let named = named.map(|named| as_recorded(named, identity));
-        let others = named.filter(|it| it.id != id && it.name != own.name);
+        let others = named.filter(|other| other.id != id && other.name != own.name);
         let all = [own.clone()].into_iter().chain(others).collect();
         Ok((own, all))
     }
@@ -142,9 +142,9 @@ fn initial_member_in(entry: &str) -> Result<InitialMember, ConfigError> {
 /// Gives an initial member the id that is recorded for its address.
 fn as_recorded(member: InitialMember, identity: &Identity) -> InitialMember {
     let mut recorded = identity.initial_members.iter();
-    let recorded = recorded.find(|it| is_same(&it.address, &member.peer_address));
+    let recorded = recorded.find(|known| is_same(&known.address, &member.peer_address));
     InitialMember {
-        id: recorded.map_or(member.id, |it| it.id),
+        id: recorded.map_or(member.id, |member| member.id),
         ..member
     }
 }
@@ -157,7 +157,7 @@ fn not_in_cluster(args: &MemberArgs, initial_members: &[InitialMember]) -> Confi
 }
 
 pub(crate) fn names(initial_members: &[InitialMember]) -> String {
-    let names = initial_members.iter().map(|it| &it.name[..]);
+    let names = initial_members.iter().map(|member| &member.name[..]);
     let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
     names.join(", ")
 }

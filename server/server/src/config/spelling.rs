@@ -36,6 +36,6 @@ pub(crate) fn is_same_place(one: &str, other: &str) -> bool {
 fn places(address: &str) -> Vec<(IpAddr, u16)> {
     let found = address.to_socket_addrs().into_iter().flatten();
     found
-        .map(|it| (it.ip().to_canonical(), it.port()))
+        .map(|found| (found.ip().to_canonical(), found.port()))
         .collect()
 }

@@ -46,7 +46,7 @@ fn a_limit_out_of_range_counts_as_the_nearest_or_the_default() {
 fn a_client_url_may_name_a_socket() {
     let urls = "--listen-client-urls=unix:///run/db.sock,http://localhost:1,unix://db:2379";
     let config = config(&[urls]).expect("it is right");
-    let listens = config.client_ports.iter().map(|it| it.address.to_string());
+    let listens = config.client_ports.iter().map(|port| port.address.to_string());
     let expected = ["unix:///run/db.sock", "127.0.0.1:1", "unix://db:2379"];
     assert_eq!(listens.collect::<Vec<_>>(), expected);
     assert_eq!(config.client_urls[0], "unix:///run/db.sock");
@@ -144,7 +144,7 @@ fn witnesses_are_named_by_all_initial_members_and_only_by_them() {
     ];
     let with = |flags: &[&str]| config(&[&initial_members, flags].concat()).unwrap();
     let config = with(&["--initial-witnesses", "b, c"]);
-    let is_witness = |it: &InitialMember| it.is_witness == (it.name != "default");
+    let is_witness = |member: &InitialMember| member.is_witness == (member.name != "default");
     assert!(config.initial_members.iter().all(is_witness) && !config.is_witness);
     assert!(with(&["--initial-witnesses", "default", "--witness"]).is_witness);
     // A replica that joins needs no --initial-witnesses.

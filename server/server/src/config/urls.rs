@@ -103,7 +103,7 @@ pub(crate) fn authority<'a>(flag: &'static str, url: &'a str) -> Result<&'a str,
 fn is_host(host: &str) -> bool {
     if let Some(rest) = host.strip_prefix('[') {
         let address = rest.strip_suffix(']');
-        return address.is_some_and(|it| it.parse::<Ipv6Addr>().is_ok());
+        return address.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
     }
     let mut labels = host.strip_suffix('.').unwrap_or(host).split('.');
     let is_number = |label: &str| label.bytes().all(|byte| byte.is_ascii_digit());

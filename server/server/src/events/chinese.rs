@@ -46,7 +46,7 @@ fn healing(repair: &Repair) -> String {
         }
         None => format!("正在自我修复，并等待其他成员：{cause}"),
     };
-    if let Some(folder) = repair.old_data.as_ref().filter(|it| it.exists()) {
+    if let Some(folder) = repair.old_data.as_ref().filter(|path| path.exists()) {
         text += &format!("；它的旧数据在 {}", folder.display());
     }
     text

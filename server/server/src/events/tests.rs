@@ -109,11 +109,11 @@ fn told() -> Vec<Event> {
 
 /// Returns the words with digits: ids, positions, terms and times.
 fn figures(text: &str) -> Vec<&str> {
-    let is_part = |it: char| it.is_ascii_alphanumeric() || "@.".contains(it);
-    let words = text.split(|it| !is_part(it));
+    let is_part = |c: char| c.is_ascii_alphanumeric() || "@.".contains(c);
+    let words = text.split(|c| !is_part(c));
     let words = words.map(|word| word.trim_matches('.'));
     let mut figures: Vec<&str> = words
-        .filter(|word| word.contains(|it: char| it.is_ascii_digit()))
+        .filter(|word| word.contains(|c: char| c.is_ascii_digit()))
         .collect();
     figures.sort_unstable();
     figures
@@ -126,7 +126,7 @@ fn both_languages_have_the_same_ids_positions_and_times() {
         assert_eq!(told.replica.as_deref(), Some("1"));
         let Text { en, zh } = told.text;
         assert_eq!(figures(&en), figures(&zh), "{en}\n{zh}");
-        assert!(zh.contains(|it| it > '\u{4e00}'), "{zh} is not Chinese");
+        assert!(zh.contains(|c| c > '\u{4e00}'), "{zh} is not Chinese");
     }
 }
 

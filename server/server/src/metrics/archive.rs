@@ -38,7 +38,7 @@ impl ArchiveMetrics {
 
     pub(super) fn set(&self, status: &Status) {
         let seconds = |time: Option<SystemTime>| {
-            let since = time.and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok());
+            let since = time.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
             signed(since.unwrap_or_default().as_secs())
         };
         self.is_writer.set(status.is_writer.into());

@@ -18,8 +18,8 @@ impl Details {
     pub fn of(timeline: &[TimedEvent]) -> Self {
         let mut spans: Vec<(u64, u64)> = Vec::new();
         let mut length = 0;
-        let elections = timeline.iter().filter(|it| is_election(&it.event));
-        for time in elections.rev().map(|it| it.time) {
+        let elections = timeline.iter().filter(|timed| is_election(&timed.event));
+        for time in elections.rev().map(|timed| timed.time) {
             let (from, to) = (time.saturating_sub(MARGIN), time.saturating_add(MARGIN));
             match spans.last_mut() {
                 Some((later, _)) if to >= *later => {

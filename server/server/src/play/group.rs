@@ -136,12 +136,12 @@ impl Group {
     fn did(&mut self, at: usize, outputs: &Outputs) -> Change {
         let mut change = self.replicas[at].change();
         let mut news = outputs.events.iter();
-        if news.any(|it| !matches!(it, RaftEvent::Matches(_))) {
+        if news.any(|event| !matches!(event, RaftEvent::Matches(_))) {
             change = change.max(Change::Election);
         }
         let is_shown = self.details.include(self.time);
-        let sent = outputs.messages.iter().map(|it| (it, false));
-        let prepared = outputs.acknowledgement.iter().map(|it| (it, true));
+        let sent = outputs.messages.iter().map(|message| (message, false));
+        let prepared = outputs.acknowledgement.iter().map(|message| (message, true));
         for (message, is_prepared) in sent.chain(prepared) {
             if let Some(raft) = self.replicas[at].playback.raft() {
                 self.votes.sent(raft, message);
@@ -162,7 +162,7 @@ impl Group {
         if self.frames.back().is_some_and(|last| last.time == time) {
             self.frames.pop_back();
         }
-        let replicas = self.replicas.iter().filter_map(|it| it.show(self.time));
+        let replicas = self.replicas.iter().filter_map(|replica| replica.show(self.time));
         self.frames.push_back(Frame {
             time,
             replicas: replicas.collect(),
@@ -177,14 +177,14 @@ impl Group {
 
     /// A record that ends long before the others is that of a dead replica.
     fn mark_the_dead(&mut self) {
-        for replica in self.replicas.iter().filter(|it| it.is_dead_at(self.time)) {
+        for replica in self.replicas.iter().filter(|replica| replica.is_dead_at(self.time)) {
             let Some(raft) = replica.playback.raft() else {
                 continue;
             };
             let (id, died) = (raft.config().id.to_string(), millis(replica.last.wall));
             let later = self.frames.iter_mut().rev();
             for frame in later.take_while(|frame| frame.time >= died) {
-                let dead = frame.replicas.iter_mut().filter(|it| it.id == id);
+                let dead = frame.replicas.iter_mut().filter(|shown| shown.id == id);
                 dead.for_each(|replica| replica.condition = Condition::Down);
             }
         }

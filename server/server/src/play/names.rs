@@ -47,7 +47,7 @@ impl Names {
                 }
             }
         }
-        for event in recording.frames.iter_mut().flat_map(|it| &mut it.events) {
+        for event in recording.frames.iter_mut().flat_map(|frame| &mut frame.events) {
             event.text.en = others.in_text(&event.text.en);
             event.text.zh = others.in_text(&event.text.zh);
         }

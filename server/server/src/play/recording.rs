@@ -67,7 +67,7 @@ fn show_message(frames: &mut VecDeque<Frame>, message: &Message) {
 /// Adds an event to the first frame after it.
 fn tell(frames: &mut VecDeque<Frame>, shown: PageEvent) {
     let at = frames.partition_point(|frame| frame.time < shown.time);
-    let is_dropped = frames.front().is_some_and(|it| shown.time < it.time) && at == 0;
+    let is_dropped = frames.front().is_some_and(|frame| shown.time < frame.time) && at == 0;
     let last = frames.len().saturating_sub(1);
     if let Some(frame) = frames.get_mut(at.min(last)).filter(|_| !is_dropped) {
         frame.events.push(shown);

@@ -27,7 +27,7 @@ pub fn script(recording: &Recording, timeline: &[record::TimedEvent]) -> Option<
     let (old, change) = last_change(&recording.frames)?;
     let from = old.0.max(change - BEFORE);
     let members = &recording.frames.last()?.replicas;
-    let numbers: BTreeMap<&str, usize> = members.iter().map(|it| &it.id[..]).zip(1..).collect();
+    let numbers: BTreeMap<&str, usize> = members.iter().map(|replica| &replica.id[..]).zip(1..).collect();
     let number = |id: &str| numbers.get(id).copied().unwrap_or_default();
 
     let near = |frame: &&Frame| (from..=change).contains(&frame.time);
@@ -39,8 +39,8 @@ pub fn script(recording: &Recording, timeline: &[record::TimedEvent]) -> Option<
     }
 
     let mut script = String::new();
-    let names: Vec<&str> = members.iter().map(|it| &it.name[..]).collect();
-    let replicas: Vec<String> = (1..=members.len()).map(|it| it.to_string()).collect();
+    let names: Vec<&str> = members.iter().map(|replica| &replica.name[..]).collect();
+    let replicas: Vec<String> = (1..=members.len()).map(|position| position.to_string()).collect();
     let (leader, term) = (number(&old.1), old.2);
     // A text takes all that is written to it.
     let _ = writeln!(script, "# The leader of {} changes.", names.join(", "));
@@ -67,8 +67,8 @@ fn pass(script: &mut String, time: f64) {
 fn last_change(frames: &[Frame]) -> Option<((f64, String, u64), f64)> {
     let (mut leader, mut change) = (None::<(f64, String, u64)>, None);
     for frame in frames {
-        let leaders = frame.replicas.iter().filter(|it| leads(it));
-        let Some(newest) = leaders.max_by_key(|it| it.term) else {
+        let leaders = frame.replicas.iter().filter(|replica| leads(replica));
+        let Some(newest) = leaders.max_by_key(|replica| replica.term) else {
             continue;
         };
         let is_new = leader

@@ -26,10 +26,10 @@ fn events(recording: &Recording) -> impl Iterator<Item = &PageEvent> {
 
 /// Returns the ids of those who lead in the highest term.
 fn leaders(frame: &Frame) -> Vec<&str> {
-    let leaders = frame.replicas.iter().filter(|it| it.state == State::Leader);
-    let term = leaders.clone().map(|it| it.term).max();
-    let newest = leaders.filter(|it| Some(it.term) == term);
-    newest.map(|it| &*it.id).collect()
+    let leaders = frame.replicas.iter().filter(|replica| replica.state == State::Leader);
+    let term = leaders.clone().map(|replica| replica.term).max();
+    let newest = leaders.filter(|replica| Some(replica.term) == term);
+    newest.map(|replica| &*replica.id).collect()
 }
 
 #[test]
@@ -73,9 +73,9 @@ fn a_run_without_faults_is_shown_with_its_votes_and_messages() {
     assert!(times.is_sorted());
     let last = run.frames.last().expect("there are some");
     assert_eq!(leaders(last).len(), 1, "{last:?}");
-    assert!(last.replicas.iter().all(|it| it.log.applied > 0));
+    assert!(last.replicas.iter().all(|replica| replica.log.applied > 0));
 
-    let mut texts = events(&run).map(|it| &it.text);
+    let mut texts = events(&run).map(|event| &event.text);
     let elected = texts.find(|text| text.en.starts_with("leads in term"));
     let elected = elected.expect("somebody leads");
     assert!(
@@ -86,7 +86,7 @@ fn a_run_without_faults_is_shown_with_its_votes_and_messages() {
     assert!(elected.zh.contains("投票给它"), "{elected:?}");
 
     let messages = run.frames.iter().flat_map(|frame| &frame.messages);
-    let kinds: BTreeSet<&str> = messages.clone().map(|it| &*it.kind).collect();
+    let kinds: BTreeSet<&str> = messages.clone().map(|message| &*message.kind).collect();
     for kind in [
         "RequestVote",
         "RequestVote reply",
@@ -95,9 +95,9 @@ fn a_run_without_faults_is_shown_with_its_votes_and_messages() {
     ] {
         assert!(kinds.contains(kind), "{kinds:?}");
     }
-    let (arrived, lost): (Vec<_>, Vec<_>) = messages.partition(|it| it.arrives.is_some());
+    let (arrived, lost): (Vec<_>, Vec<_>) = messages.partition(|message| message.arrives.is_some());
     assert!(lost.len() < arrived.len() / 20, "{lost:?}");
-    let at_once = |it: &&&Message| it.arrives <= Some(it.sent);
+    let at_once = |message: &&&Message| message.arrives <= Some(message.sent);
     assert_eq!(arrived.iter().find(at_once), None);
 }
 
@@ -105,10 +105,10 @@ fn a_run_without_faults_is_shown_with_its_votes_and_messages() {
 fn apart_from_elections_there_is_about_a_frame_in_a_second() {
     let run = run(1, "none");
     let count = |from: f64, to: f64| {
-        let during = run.frames.iter().filter(|it| (from..to).contains(&it.time));
+        let during = run.frames.iter().filter(|frame| (from..to).contains(&frame.time));
         during.count()
     };
-    let elected = events(&run).find(|it| it.text.en.starts_with("leads in"));
+    let elected = events(&run).find(|event| event.text.en.starts_with("leads in"));
     let elected = elected.expect("somebody leads").time;
     assert!(count(elected, elected + 1_000.0) > 20);
     assert!((1..=3).contains(&count(elected + 2_010.0, elected + 3_510.0)));
@@ -117,8 +117,8 @@ fn apart_from_elections_there_is_about_a_frame_in_a_second() {
 #[test]
 fn a_replica_that_was_killed_is_down_until_it_starts_again() {
     let is_down = |frame: &Frame| {
-        let mut conditions = frame.replicas.iter().map(|it| it.condition);
-        conditions.any(|it| it == Condition::Down)
+        let mut conditions = frame.replicas.iter().map(|replica| replica.condition);
+        conditions.any(|condition| condition == Condition::Down)
     };
     // Each seed draws its faults.
     let mut runs = (1..10).map(|seed| run(seed, "kill"));
@@ -132,5 +132,5 @@ fn a_replica_that_was_killed_is_down_until_it_starts_again() {
 fn lost_messages_never_arrive() {
     let run = run(5, "loss");
     let mut messages = run.frames.iter().flat_map(|frame| &frame.messages);
-    assert!(messages.any(|it| it.arrives.is_none()));
+    assert!(messages.any(|message| message.arrives.is_none()));
 }

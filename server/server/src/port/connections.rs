@@ -138,7 +138,7 @@ impl Places {
     /// Begins an anonymous connection, once there is a place for one.
     async fn connection(&self, stream: &Stream) -> Connection {
         let address = match stream {
-            Either::Left(stream) => stream.peer_addr().ok().map(|it| it.ip()),
+            Either::Left(stream) => stream.peer_addr().ok().map(|peer| peer.ip()),
             Either::Right(_) => None,
         };
         let login = self.anonymous.add(address).await;

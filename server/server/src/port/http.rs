@@ -183,7 +183,7 @@ fn until_sent(body: Body, call: Arc<Call>) -> Body {
 /// Returns whether a request is a call of gRPC. gRPC-Web is another protocol.
 pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(header::CONTENT_TYPE);
-    let variant = content_type.and_then(|it| it.as_bytes().strip_prefix(b"application/grpc"));
+    let variant = content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc"));
     (request.version(), request.method()) == (Version::HTTP_2, &Method::POST)
         && matches!(variant, Some([] | [b'+' | b';', ..]))
 }

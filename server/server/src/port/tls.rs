@@ -175,7 +175,7 @@ fn server_config(files: &Certificates) -> Result<ServerConfig, TlsError> {
                 authorities: certificates(path)?,
                 revoked: revoked.unwrap_or_default(),
                 condition: allowed
-                    .map(|names| -> Condition { Arc::new(move |it| names.allow(it)) }),
+                    .map(|names| -> Condition { Arc::new(move |certificate| names.allow(certificate)) }),
             };
             let (verifier, path) = (trust.in_clients(), path.clone());
             let verifier = verifier.map_err(|reason| TlsError::Trusted { path, reason })?;
@@ -207,7 +207,7 @@ fn make(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
 
 /// Returns what to do about a client that was not accepted, as far as that is known.
 fn advice(error: &io::Error) -> &'static str {
-    let error = error.get_ref().and_then(|it| it.downcast_ref::<Error>());
+    let error = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match error {
         Some(Error::NoCertificatesPresented) => {
             "; give it a certificate signed by --trusted-ca-file (in etcdctl with --cert and --key)"

@@ -37,7 +37,7 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
         if status.stopped.is_some() {
             return;
         }
-        if !status.members.iter().any(|it| is_member(it.id)) {
+        if !status.members.iter().any(|member| is_member(member.id)) {
             // Only a member hears from a leader, and gets a term by that. On a slow link it may lose that leader now and then.
             if status.term > 0 && !std::mem::replace(&mut has_heard_leader, true) {
                 tracing::info!("{ARRIVING}");
@@ -77,9 +77,9 @@ fn missing_attributes(
 ) -> Vec<MemberAttributes> {
     let stored = api.reader.attributes();
     let own = (stored.get(&own.id) != Some(own)).then_some(own);
-    let witnesses = members.iter().filter(|it| it.witness);
-    let unnamed = witnesses.filter(|it| !stored.contains_key(&it.id.0));
-    let unnamed = unnamed.filter_map(|it| api.known.get(&it.id.0));
+    let witnesses = members.iter().filter(|member| member.witness);
+    let unnamed = witnesses.filter(|member| !stored.contains_key(&member.id.0));
+    let unnamed = unnamed.filter_map(|member| api.known.get(&member.id.0));
     own.into_iter().chain(unnamed).cloned().collect()
 }
 
@@ -94,7 +94,7 @@ fn complain(name: &str, peer_url: &str, listens: &[SocketAddr]) {
 }
 
 fn complain_of_silence(members: &[Member]) {
-    let addresses: Vec<_> = members.iter().map(|it| it.address.as_str()).collect();
+    let addresses: Vec<_> = members.iter().map(|member| member.address.as_str()).collect();
     tracing::warn!(
         "there is no leader: a majority of the members must run and reach each other, at {}",
         addresses.join(", ")
@@ -103,7 +103,7 @@ fn complain_of_silence(members: &[Member]) {
 
 /// Notes the names that the flags give to members. Only `play` needs them, so a full disk doesn't end the start.
 pub(super) fn note_names(config: &Config) {
-    let others = config.initial_members.iter().map(|it| (it.id, &*it.name));
+    let others = config.initial_members.iter().map(|member| (member.id, &*member.name));
     let names = others.chain([(config.id, &*config.name)]);
     if let Err(error) = data_dir::note_names(&config.data_dir, names) {
         tracing::warn!(%error, "can't note the names of the members: `play` may show their ids");

@@ -20,7 +20,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 pub(super) fn keep_log(config: &Config, builder: Builder<Store>) -> Builder<Store> {
     match config.archive {
         Some(_) => {
-            builder.options(|it| (it.retained_entries, it.retained_bytes) = (None, Some(LOG_BYTES)))
+            builder.options(|options| (options.retained_entries, options.retained_bytes) = (None, Some(LOG_BYTES)))
         }
         None => builder,
     }
@@ -50,9 +50,9 @@ pub(super) async fn report_missing_url(api: Arc<Api>) {
         if status.stopped.is_some() {
             return;
         }
-        let others = status.members.iter().filter(|it| it.id != api.id);
-        let others = others.filter_map(|it| attributes.get(&it.id.0));
-        let archiving: Vec<_> = others.filter(|it| it.archives).collect();
+        let others = status.members.iter().filter(|member| member.id != api.id);
+        let others = others.filter_map(|member| attributes.get(&member.id.0));
+        let archiving: Vec<_> = others.filter(|attributes| attributes.archives).collect();
         if let Some(other) = archiving.first()
             && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
         {
@@ -64,7 +64,7 @@ pub(super) async fn report_missing_url(api: Arc<Api>) {
             warned = Some(Instant::now());
         }
         let is_leader = |id| status.leader.is_some_and(|leader| leader.0 == id);
-        let is_stalled = !archiving.is_empty() && !archiving.iter().any(|it| is_leader(it.id));
+        let is_stalled = !archiving.is_empty() && !archiving.iter().any(|attributes| is_leader(attributes.id));
         {
             let mut since = api.unarchived_since.lock().expect("no holder panics");
             *since = is_stalled.then(|| since.unwrap_or_else(SystemTime::now));

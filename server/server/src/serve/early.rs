@@ -82,7 +82,7 @@ impl Drop for Early {
 async fn answer_early(client: Client, mut is_open: watch::Receiver<bool>) -> Option<Client> {
     let is_early = tokio::select! {
         biased;
-        _ = is_open.wait_for(|it| *it) => false,
+        _ = is_open.wait_for(|open| *open) => false,
         true = client.asks_for_pages() => true,
         () = client.connection.login.closed() => return None,
     };

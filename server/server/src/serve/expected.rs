@@ -20,26 +20,26 @@ pub(super) fn take_id(config: &mut Config) {
         return;
     }
     let members = members(config);
-    if members.iter().any(|it| it.id == config.id) {
+    if members.iter().any(|member| member.id == config.id) {
         return;
     }
     let Some(own) = config
         .initial_members
         .iter_mut()
-        .find(|it| it.id == config.id)
+        .find(|member| member.id == config.id)
     else {
         return;
     };
     // A member with a data directory is another replica, unless the mark says that it has lived here.
     let mut expected = members
         .iter()
-        .filter(|it| it.directory_id.is_none() || Some(it.id) == config.former_id);
+        .filter(|member| member.directory_id.is_none() || Some(member.id) == config.former_id);
     let places = [Some(&own.peer_address), config.moved_to.as_ref()];
-    let is_here = |it: &&Member| {
+    let is_here = |member: &&Member| {
         places
             .iter()
             .flatten()
-            .any(|place| is_same_place(&it.address, place))
+            .any(|place| is_same_place(&member.address, place))
     };
     if let Some(member) = expected.find(is_here) {
         let (id, address) = (member.id, &member.address);
@@ -53,16 +53,16 @@ fn members(config: &Config) -> Vec<Member> {
     let others = config
         .initial_members
         .iter()
-        .filter(|it| it.id != config.id);
+        .filter(|member| member.id != config.id);
     let addresses = config
         .join_at
         .iter()
-        .chain(others.map(|it| &it.peer_address));
+        .chain(others.map(|member| &member.peer_address));
     let client = match &config.peer_tls {
         Some(tls) => Client::<Witness>::with_tls(addresses, tls.clone()),
         None => Client::new(addresses),
     };
     // If nobody answers, the start of the replica says why.
     let membership = client.timeout(ASK_TIMEOUT).members().wait();
-    membership.map(|it| it.members).unwrap_or_default()
+    membership.map(|membership| membership.members).unwrap_or_default()
 }

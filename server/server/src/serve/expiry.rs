@@ -63,7 +63,7 @@ fn expiries(source: &CertificateSource) -> Vec<Expiry> {
             at: certificate.validity().not_after.to_datetime(),
         })
     };
-    source.read().iter().filter_map(|it| expiry(it)).collect()
+    source.read().iter().filter_map(|der| expiry(der)).collect()
 }
 
 /// The metric. Each page gets new gauges, so a certificate that was replaced leaves no series behind.
@@ -81,10 +81,10 @@ impl Collector for Metric {
     fn collect(&self) -> Vec<MetricFamily> {
         let gauges = gauges();
         for source in &self.sources {
-            let file = source.file.as_ref().map(|it| it.to_string_lossy());
+            let file = source.file.as_ref().map(|path| path.to_string_lossy());
             for expiry in expiries(source) {
                 // Without a file, each look finds another serial number. Each would begin a new series.
-                let (file, serial) = file.as_ref().map_or(("", ""), |it| (it, &expiry.serial));
+                let (file, serial) = file.as_ref().map_or(("", ""), |path| (path, &expiry.serial));
                 let gauge = gauges.with_label_values(&[source.flag, file, &expiry.subject, serial]);
                 gauge.set(expiry.at.unix_timestamp());
             }

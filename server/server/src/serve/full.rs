@@ -155,7 +155,7 @@ fn start_replica(
             };
             let summary = damage.map_or_else(
                 || StorageError::fatal(&error),
-                |it| StorageError::Damaged(it.into()),
+                |damage| StorageError::Damaged(damage.into()),
             );
             lock(&shared).failure = Some(error);
             Err(summary)

@@ -80,7 +80,7 @@ fn next(pages: Pages<'_>) -> Result<Page, StoreError> {
 
 fn fill(txn: &mut TxnResponse, pages: Pages<'_>) -> Result<(), StoreError> {
     let responses = txn.responses.iter_mut();
-    for response in responses.filter_map(|it| it.response.as_mut()) {
+    for response in responses.filter_map(|op| op.response.as_mut()) {
         match response {
             Response::ResponseRange(range) => {
                 let Page { kvs, more, count } = next(pages)?;

@@ -52,7 +52,7 @@ impl Auth {
             Kind::DeleteUser(request) => {
                 self.guard_root(&request.name, ROOT)?;
                 self.find_user(&request.name)?;
-                self.users.retain(|it| it.name != request.name);
+                self.users.retain(|user| user.name != request.name);
             }
             Kind::ChangePassword(request) => {
                 let since = self.revision + 1;
@@ -84,9 +84,9 @@ impl Auth {
             Kind::DeleteRole(request) => {
                 self.guard_root(ROOT, &request.role)?;
                 self.find_role(&request.role)?;
-                self.roles.retain(|it| it.name != request.role);
+                self.roles.retain(|role| role.name != request.role);
                 for user in &mut self.users {
-                    user.roles.retain(|it| *it != request.role);
+                    user.roles.retain(|role| *role != request.role);
                 }
             }
             Kind::GrantPermission(request) => self.grant_permission(request)?,
@@ -118,12 +118,12 @@ impl Auth {
     }
 
     fn find_user(&mut self, name: &str) -> Result<&mut User, AuthRefusal> {
-        let user = self.users.iter_mut().find(|it| it.name == name);
+        let user = self.users.iter_mut().find(|user| user.name == name);
         user.ok_or(AuthRefusal::UserNotFound)
     }
 
     fn find_role(&mut self, name: &str) -> Result<&mut Role, AuthRefusal> {
-        let role = self.roles.iter_mut().find(|it| it.name == name);
+        let role = self.roles.iter_mut().find(|role| role.name == name);
         role.ok_or(AuthRefusal::RoleNotFound)
     }
 
@@ -131,7 +131,7 @@ impl Auth {
         if request.name.is_empty() {
             return Err(AuthRefusal::NoUser);
         }
-        let by_name = |it: &User| it.name.cmp(&request.name);
+        let by_name = |user: &User| user.name.cmp(&request.name);
         let Err(at) = self.users.binary_search_by(by_name) else {
             return Err(AuthRefusal::UserExists);
         };
@@ -140,7 +140,7 @@ impl Auth {
             password_hash: request.hashed_password,
             roles: Vec::new(),
             since: self.revision + 1,
-            no_password: request.options.is_some_and(|it| it.no_password),
+            no_password: request.options.is_some_and(|options| options.no_password),
         };
         self.users.insert(at, user);
         Ok(())
@@ -150,7 +150,7 @@ impl Auth {
         if name.is_empty() {
             return Err(AuthRefusal::NoRole);
         }
-        let Err(at) = self.roles.binary_search_by(|it| it.name.cmp(&name)) else {
+        let Err(at) = self.roles.binary_search_by(|role| role.name.cmp(&name)) else {
             return Err(AuthRefusal::RoleExists);
         };
         let permissions = Vec::new();
@@ -169,11 +169,11 @@ impl Auth {
         let permissions = &mut self.find_role(&request.name)?.permissions;
         let same = permissions
             .iter_mut()
-            .find(|it| (&it.key, &it.range_end) == (&granted.key, &granted.range_end));
+            .find(|permission| (&permission.key, &permission.range_end) == (&granted.key, &granted.range_end));
         match same {
             Some(same) => same.perm_type = granted.perm_type,
             None => {
-                let at = permissions.partition_point(|it| it.key <= granted.key);
+                let at = permissions.partition_point(|permission| permission.key <= granted.key);
                 permissions.insert(at, granted);
             }
         }
@@ -187,7 +187,7 @@ impl Auth {
         let permissions = &mut self.find_role(&request.role)?.permissions;
         let revoked = (&request.key, &request.range_end);
         let mut all = permissions.iter();
-        let at = all.position(|it| (&it.key, &it.range_end) == revoked);
+        let at = all.position(|permission| (&permission.key, &permission.range_end) == revoked);
         permissions.remove(at.ok_or(AuthRefusal::PermissionNotGranted)?);
         Ok(())
     }

@@ -44,8 +44,8 @@ impl Budget {
     /// Creates the budget of a request with these limits. `None` stands for no limits.
     pub fn new(limits: Option<Limits>) -> Self {
         Self {
-            keys: limits.map(|it| Cell::new(it.keys)),
-            bytes: limits.map(|it| Cell::new(it.bytes)),
+            keys: limits.map(|limit| Cell::new(limit.keys)),
+            bytes: limits.map(|limit| Cell::new(limit.bytes)),
         }
     }
 

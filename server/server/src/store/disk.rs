@@ -498,7 +498,7 @@ impl DiskWrite {
                 stored.clear();
                 record.encode(*revision, &mut stored);
                 let replaced = table.insert((revision.main, revision.sub), &stored[..])?;
-                replaced.inspect(|it| sum.subtract(it.value()));
+                replaced.inspect(|old| sum.subtract(old.value()));
                 sum.add(&stored);
             }
             self.sum.set(sum);

@@ -120,7 +120,7 @@ impl Reader {
     /// threads takes far longer, and a client with hundreds of watches would need one for each.
     pub fn is_short(&self, wanted: &Wanted, from: i64) -> bool {
         let state = self.shared.read();
-        let bytes = |found: &[Version]| found.iter().map(|it| it.bytes as usize).sum::<usize>();
+        let bytes = |found: &[Version]| found.iter().map(|version| version.bytes as usize).sum::<usize>();
         let few = |found: Vec<Version>| bytes(&found) <= PAGE_BYTES;
         state.durable.revision < from || look_up(&state, wanted, from, SHORT_MAX).is_some_and(few)
     }
@@ -144,10 +144,10 @@ impl Reader {
         let (count, bytes) = fitting(&written);
         let is_left_out = bytes > PAGE_BYTES && !may_be_large;
         let rest = written.split_off(if is_left_out { 0 } else { count });
-        let events = written.into_iter().map(|it| it.event(view.as_ref()));
+        let events = written.into_iter().map(|entry| entry.event(view.as_ref()));
         Ok(Events {
             events: events.collect::<Result<_, _>>()?,
-            upto: rest.first().map_or(upto, |it| it.revision.main - 1),
+            upto: rest.first().map_or(upto, |entry| entry.revision.main - 1),
             left_out_bytes: if is_left_out { bytes } else { 0 },
         })
     }
@@ -160,16 +160,16 @@ impl Reader {
         }
         let upto = state.committed.revision;
         if let Some(versions) = look_up(&state, wanted, from, LOOKED_UP_MAX) {
-            let in_memory = |it: &Version| {
-                let record = state.recent(it.revision())?;
-                Some(Ok((it.revision(), record.clone())))
+            let in_memory = |version: &Version| {
+                let record = state.recent(version.revision())?;
+                Some(Ok((version.revision(), record.clone())))
             };
             // A thousand watches that hear of one write don't open the file a thousand times.
             if let Some(records) = versions.iter().map(in_memory).collect::<Option<Vec<_>>>() {
                 drop(state);
                 return Ok(page(wanted, records.into_iter(), upto)?);
             }
-            let found = versions.into_iter().map(|it| Found::new(&state, it));
+            let found = versions.into_iter().map(|version| Found::new(&state, version));
             let found: Vec<Found> = found.collect();
             let view = self.shared.disk.view()?;
             drop(state);
@@ -186,7 +186,7 @@ impl Reader {
                 upto,
             )?);
         }
-        let first = state.recent.partition_point(|(it, _)| it.main < from);
+        let first = state.recent.partition_point(|(revision, _)| revision.main < from);
         let records = state.recent.range(first..).cloned().map(Ok);
         Ok(page(wanted, records, upto)?)
     }
@@ -195,14 +195,14 @@ impl Reader {
     fn find_previous(&self, written: &mut [Written]) -> Result<Option<DiskView>, StoreError> {
         let state = self.shared.read();
         // A key that was created had nothing before, even if the same transaction had deleted it.
-        let is_change = |it: &&mut Written| it.record.create != it.revision.main;
+        let is_change = |entry: &&mut Written| entry.record.create != entry.revision.main;
         for it in written.iter_mut().filter(is_change) {
             let before = it.revision.main - 1;
             let version = state.index.at(&it.record.key, before);
             let version = version.filter(|_| before >= state.committed.compacted);
             it.previous = version.map(|version| Found::new(&state, version));
         }
-        let is_any = written.iter().any(|it| it.previous.is_some());
+        let is_any = written.iter().any(|entry| entry.previous.is_some());
         is_any.then(|| self.shared.disk.view()).transpose()
     }
 }

@@ -173,7 +173,7 @@ impl Index {
     pub fn count(&self, range: KeyRange<'_>, compacted: i64, count_max: u64) -> u64 {
         let counts = |versions: &Versions| {
             let newest = versions.back();
-            newest.is_some_and(|it| !it.is_tombstone() || it.main > compacted)
+            newest.is_some_and(|version| !version.is_tombstone() || version.main > compacted)
         };
         let counted = self.all(range).filter(|(_, versions)| counts(versions));
         counted

@@ -259,7 +259,7 @@ impl Store {
     pub(crate) fn deleted_after(&self, revision: u64) -> Vec<Bytes> {
         let state = self.shared().read();
         let newest_first = state.recent.iter().rev();
-        let later = newest_first.take_while(|(it, _)| it.main.unsigned_abs() > revision);
+        let later = newest_first.take_while(|(written, _)| written.main.unsigned_abs() > revision);
         let deleted = later.filter(|(_, record)| record.is_tombstone());
         deleted.map(|(_, record)| record.key.clone()).collect()
     }

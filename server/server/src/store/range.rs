@@ -201,9 +201,9 @@ impl Selection {
             // The index gives the keys in this order.
             SortTarget::Key if !descending => {}
             SortTarget::Key => found.reverse(),
-            SortTarget::Version => found.sort_by(by(|it| it.version)),
-            SortTarget::Create => found.sort_by(by(|it| it.create)),
-            SortTarget::Mod => found.sort_by(by(|it| it.revision().main)),
+            SortTarget::Version => found.sort_by(by(|version| version.version)),
+            SortTarget::Create => found.sort_by(by(|version| version.create)),
+            SortTarget::Mod => found.sort_by(by(|version| version.revision().main)),
             SortTarget::Value if !descending => found.sort_by(|a, b| a.value().cmp(b.value())),
             SortTarget::Value => found.sort_by(|a, b| b.value().cmp(a.value())),
         }

@@ -47,11 +47,11 @@ impl Registry {
             leases,
             auth,
         } = StoredRegistry::decode(body).ok()?;
-        let members: Attributes = members.into_iter().map(|it| (it.id, it)).collect();
+        let members: Attributes = members.into_iter().map(|member| (member.id, member)).collect();
         Some(Self {
             members: members.into(),
             auth: auth.unwrap_or_default().into(),
-            leases: leases.into_iter().map(|it| (it.id, it)).collect(),
+            leases: leases.into_iter().map(|lease| (lease.id, lease)).collect(),
         })
     }
 }

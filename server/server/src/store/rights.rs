@@ -86,12 +86,12 @@ pub enum Rights<'a> {
 impl Auth {
     /// Returns the user with this name.
     pub fn user(&self, name: &str) -> Option<&User> {
-        self.users.iter().find(|it| it.name == name)
+        self.users.iter().find(|user| user.name == name)
     }
 
     /// Returns the role with this name.
     pub fn role(&self, name: &str) -> Option<&Role> {
-        self.roles.iter().find(|it| it.name == name)
+        self.roles.iter().find(|role| role.name == name)
     }
 
     /// Returns the rights of a caller.
@@ -113,7 +113,7 @@ impl Auth {
             return Ok(Rights::All);
         }
         let roles = user.roles.iter().filter_map(|role| self.role(role));
-        Ok(Rights::Some(roles.flat_map(|it| &it.permissions).collect()))
+        Ok(Rights::Some(roles.flat_map(|role| &role.permissions).collect()))
     }
 }
 
@@ -137,7 +137,7 @@ impl Rights<'_> {
     /// Checks whether permissions of all types except one cover a range together.
     fn covers(&self, except: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
         // A range without keys needs the right to its first key. Otherwise everybody could fill the log with such requests.
-        let wanted = Some(span(key, range_end)).filter(|it| !it.is_empty());
+        let wanted = Some(span(key, range_end)).filter(|range| !range.is_empty());
         self.leaves_out(except, wanted.unwrap_or_else(|| one_key(key)), |_| true)
     }
 
@@ -158,9 +158,9 @@ impl Rights<'_> {
             return Ok(());
         };
         // A permission of an unknown type allows nothing.
-        let counts = |it: &&&Permission| Type::try_from(it.perm_type).is_ok_and(|it| it != except);
+        let counts = |permission: &&&Permission| Type::try_from(permission.perm_type).is_ok_and(|kind| kind != except);
         let permissions = permissions.iter().filter(counts);
-        let mut spans: Vec<_> = permissions.map(|it| span(&it.key, &it.range_end)).collect();
+        let mut spans: Vec<_> = permissions.map(|permission| span(&permission.key, &permission.range_end)).collect();
         spans.sort_by(|a, b| a.start.cmp(&b.start));
         let mut covered = &wanted.start;
         for span in &spans {

@@ -73,7 +73,7 @@ impl Staging {
     pub(super) fn take(&self, name: &str) -> io::Result<NewFile> {
         let path = self.dir.join(name);
         let missing = |why| io::Error::new(ErrorKind::NotFound, why);
-        let found = self.received().extract_if(.., |it| it.name == name).next();
+        let found = self.received().extract_if(.., |file| file.name == name).next();
         let found = found.ok_or_else(|| missing(format!("{} is gone", path.display())))?;
         match found.loaded.map_or_else(|| load(&path), Ok) {
             Ok((disk, state)) => Ok(NewFile { path, disk, state }),
@@ -87,11 +87,11 @@ impl Staging {
 
     /// Removes the received files that have no entry after this index.
     pub(super) fn remove_to(&self, index: u64) {
-        self.remove_if(|it| it.index <= index);
+        self.remove_if(|file| file.index <= index);
     }
 
     fn remove_if(&self, is_useless: impl Fn(&Received) -> bool) {
-        for old in self.received().extract_if(.., |it| is_useless(it)) {
+        for old in self.received().extract_if(.., |file| is_useless(file)) {
             // The next start tries again.
             drop(remove(&self.dir.join(old.name)));
         }
@@ -105,7 +105,7 @@ impl Staging {
 impl Stager for Staging {
     fn stage(&self, position: Position, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
         // The start has taken the file that it needed. Others from before it would only fill the disk.
-        self.remove_if(|it| it.loaded.is_none());
+        self.remove_if(|file| file.loaded.is_none());
         let arriving = self.dir.join(ARRIVING);
         remove(&arriving)?;
         let loaded = write(&arriving, snapshot).inspect_err(|_| drop(remove(&arriving)))?;

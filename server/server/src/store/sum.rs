@@ -39,5 +39,5 @@ impl Sum {
 /// Returns the checksum with which each record begins. The record's revision is part of it.
 fn checksum(stored: &[u8]) -> u64 {
     let checksum = stored.first_chunk::<4>();
-    checksum.map_or(0, |it| u32::from_le_bytes(*it).into())
+    checksum.map_or(0, |bytes| u32::from_le_bytes(*bytes).into())
 }

@@ -140,7 +140,7 @@ fn sorts_values(request: &RangeRequest) -> bool {
 pub fn ranges(request: &TxnRequest) -> Vec<KeyRange<'_>> {
     let compares = request.compare.iter();
     let mut all: Vec<_> = compares
-        .map(|it| KeyRange::new(&it.key, &it.range_end))
+        .map(|compare| KeyRange::new(&compare.key, &compare.range_end))
         .collect();
     for op in request.success.iter().chain(&request.failure) {
         match &op.request {

@@ -52,7 +52,7 @@ impl Measured {
             self.before = (time < 2 * SECOND).then(|| Figures {
                 writes: a_second(committed.saturating_sub(before)),
                 flushes: a_second(self.flushes),
-                stages: std::array::from_fn(|it| quantile(&mut self.stages[it], 0.5)),
+                stages: std::array::from_fn(|stage| quantile(&mut self.stages[stage], 0.5)),
                 median: quantile(&mut answered, 0.5),
                 p99: quantile(&mut answered, 0.99),
             });

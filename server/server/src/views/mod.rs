@@ -88,7 +88,7 @@ impl Views {
         self.has_events.notify_one();
         let mut is_over = self.is_over.subscribe();
         let now = now.take_until(Box::pin(async move {
-            drop(is_over.wait_for(|it| *it).await);
+            drop(is_over.wait_for(|over| *over).await);
         }));
         (past, now)
     }
@@ -119,7 +119,7 @@ impl Views {
             }
             let (status, behind_since) = status();
             let behind_since =
-                behind_since.and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok());
+                behind_since.and_then(|since| since.duration_since(SystemTime::UNIX_EPOCH).ok());
             let (events, figures) = {
                 let mut noted = lock(&self.noted);
                 let figures = noted.measured.figures(status.committed);
@@ -129,7 +129,7 @@ impl Views {
                 time: now(),
                 replicas: vec![Replica {
                     figures,
-                    archive_behind_since: behind_since.map(|it| it.as_secs_f64() * 1e3),
+                    archive_behind_since: behind_since.map(|since| since.as_secs_f64() * 1e3),
                     ..seen(&status)
                 }],
                 messages: Vec::new(),
@@ -144,7 +144,7 @@ impl Views {
 
 /// Returns the replica as the page shows it. Its name is for others to say.
 fn seen(status: &Status) -> Replica {
-    let own = status.members.iter().find(|it| it.id == status.id);
+    let own = status.members.iter().find(|member| member.id == status.id);
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
     Replica {
         id: status.id.to_string(),

@@ -320,7 +320,7 @@ impl Stream {
     fn report_idle(&mut self) {
         let seen = self.hub.seen();
         let mut watches = std::mem::take(&mut self.watches);
-        for (&watch_id, watch) in watches.iter_mut().filter(|(_, it)| it.wants_progress) {
+        for (&watch_id, watch) in watches.iter_mut().filter(|(_, watch)| watch.wants_progress) {
             let was_idle = std::mem::replace(&mut watch.is_idle, true);
             let has_all = watch.start <= seen + 1 && !self.mailbox.has(watch_id);
             if was_idle && has_all {

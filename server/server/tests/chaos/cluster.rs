@@ -246,8 +246,8 @@ impl Cluster {
             .await?
             .ok_or("a member that was added is not listed")?
             .id;
-        let others = (0..COUNT).filter(|it| *it != place);
-        let mut entries: Vec<String> = others.map(|it| self.members[it].address.entry()).collect();
+        let others = (0..COUNT).filter(|other| *other != place);
+        let mut entries: Vec<String> = others.map(|other| self.members[other].address.entry()).collect();
         entries.push(address.entry());
         let name = address.name.clone();
         let (cluster, witness) = (entries.join(","), by_witness.then_some(&name[..]));
@@ -289,7 +289,7 @@ impl Cluster {
         Answer: Future<Output = Result<T, Status>>,
     {
         let begun = Instant::now();
-        let others: Vec<usize> = (0..COUNT).filter(|it| *it != place).collect();
+        let others: Vec<usize> = (0..COUNT).filter(|other| *other != place).collect();
         for other in others.iter().cycle() {
             match ask(self.client(*other)).await {
                 Ok(answer) => return Ok(answer),

@@ -76,7 +76,7 @@ impl Fault {
         let one = places[0];
         let leader = cluster.leader().await.unwrap_or(one);
         let prominent = if random.chance(500) { leader } else { one };
-        let rest: Vec<usize> = EVERYONE.into_iter().filter(|it| *it != prominent).collect();
+        let rest: Vec<usize> = EVERYONE.into_iter().filter(|other| *other != prominent).collect();
         match self {
             Self::Kill => kill(cluster, &places[..random.between(1, COUNT as u64) as usize]),
             Self::KillAgain => kill_again(cluster, prominent, random).await,

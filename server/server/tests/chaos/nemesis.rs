@@ -147,8 +147,8 @@ impl Nemesis {
             self.cluster.members[place].kill();
             self.note(&format!("{old} killed"));
         }
-        let mut others = (0..COUNT).filter(|it| *it != place);
-        let has_witness = others.any(|it| self.cluster.members[it].is_witness);
+        let mut others = (0..COUNT).filter(|other| *other != place);
+        let has_witness = others.any(|other| self.cluster.members[other].is_witness);
         let by_witness = self.random.chance(500) && !has_witness;
         let part = if by_witness { " by a witness" } else { "" };
         self.note(&format!("{old} is being replaced{part}"));

@@ -36,7 +36,7 @@ impl Value {
         let number = bytes.split(|byte| *byte == b' ').next().unwrap_or_default();
         let number = std::str::from_utf8(number)
             .ok()
-            .and_then(|it| it.parse().ok());
+            .and_then(|text| text.parse().ok());
         let value = number.map(Self).filter(|value| value.bytes() == bytes);
         value.unwrap_or_else(|| panic!("a value that nobody wrote: {}", bytes.escape_ascii()))
     }

@@ -44,9 +44,9 @@ async fn main() -> ExitCode {
         drop(std::io::read_to_string(std::io::stdin()));
         std::process::exit(1);
     }
-    let seconds = args.first().map_or(Ok(30), |it| it.parse());
+    let seconds = args.first().map_or(Ok(30), |arg| arg.parse());
     let time = Duration::from_secs(seconds.expect("the first argument is a number"));
-    let is_wanted = |way: &&str| args.len() < 2 || args.iter().any(|it| it == way);
+    let is_wanted = |way: &&str| args.len() < 2 || args.iter().any(|arg| arg == way);
     println!("way: median of reads, of writes (before -> meanwhile); slowest call; most memory");
     let mut holds = true;
     for way in WAYS.into_iter().filter(is_wanted) {

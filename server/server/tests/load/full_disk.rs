@@ -99,7 +99,7 @@ fn p60_all_disks_full_refuse_writes_and_recover() {
             .until("each to say so, whoever refused", async |three| {
                 for client in &three.clients[..COUNT] {
                     let status = client.status(Duration::from_secs(1)).await.ok()?;
-                    let alarm = status.errors.iter().find(|it| it.contains("NOSPACE"));
+                    let alarm = status.errors.iter().find(|error| error.contains("NOSPACE"));
                     alarm?;
                 }
                 Some(())

@@ -66,7 +66,7 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
                 continue;
             }
         };
-        let written = answer.events.iter().filter_map(|it| it.kv.as_ref());
+        let written = answer.events.iter().filter_map(|event| event.kv.as_ref());
         if let Some(first) = written.map(|kv| kv.mod_revision).min() {
             assert!(first > told, "revision {first} comes after progress {told}");
         } else {

@@ -33,7 +33,7 @@ fn clients_of_the_survivors_lose_no_call_and_each_put_is_applied_once() {
             let puts = write_while_killed(&mut three, leader, &prefix).await;
             let survivor = &three.clients[(leader + 1) % COUNT];
             let (_, keys) = survivor.get_all(&prefix, None).await.expect("two answer");
-            let versions: Vec<_> = keys.iter().map(|it| (&it.key[..], it.version)).collect();
+            let versions: Vec<_> = keys.iter().map(|kv| (&kv.key[..], kv.version)).collect();
             let puts: Vec<_> = puts.iter().map(|(key, n)| (key.as_bytes(), *n)).collect();
             assert_eq!(versions, puts);
             three.replicas.start(leader).expect("the program starts");

@@ -125,7 +125,7 @@ async fn assert_complete(heard: &Heard, three: &mut Three) {
     let revisions = 0..next(heard);
     let wrong = revisions.filter(|revision| heard.get(revision) != written.get(revision));
     let wrong: Vec<_> = wrong
-        .map(|it| (it, heard.get(&it), written.get(&it)))
+        .map(|revision| (revision, heard.get(&revision), written.get(&revision)))
         .collect();
     assert!(wrong.is_empty(), "revision, heard, written: {wrong:?}");
 }

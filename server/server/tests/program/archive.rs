@@ -25,7 +25,7 @@ struct Archive {
 impl Archive {
     fn new() -> Self {
         let folder = Folder::new();
-        let [url, key] = ["store/archive", "key"].map(|it| folder.0.join(it).display().to_string());
+        let [url, key] = ["store/archive", "key"].map(|name| folder.0.join(name).display().to_string());
         fs::write(&key, "0123456789abcdef0123456789abcdef\n").expect("it is written");
         Self {
             url,
@@ -72,7 +72,7 @@ impl Archive {
                 .lines()
                 .filter_map(|it| it.strip_prefix("history "))
                 .next_back();
-            let get = |it: &str| self.look(&["get", "key", "--from-history", &it[..16]]);
+            let get = |id: &str| self.look(&["get", "key", "--from-history", &id[..16]]);
             history.map(get) == Some(Ok(format!("key\n{value}\n")))
         });
     }
@@ -86,7 +86,7 @@ fn ended(args: &[&str]) -> Result<String, String> {
 }
 
 fn endpoints(servers: &[Server]) -> String {
-    let urls: Vec<&str> = servers.iter().map(|it| &it.client_url[..]).collect();
+    let urls: Vec<&str> = servers.iter().map(|server| &server.client_url[..]).collect();
     urls.join(",")
 }
 
@@ -197,7 +197,7 @@ fn restore_to_the_revision_before_a_deletion_keeps_authentication() {
     soon(&url, &["auth", "enable"]);
     soon(&url, &["--user=root:password", "del", "key"]);
     until("the deletion", || {
-        archive.look(&["get", "key"]).is_ok_and(|it| it.is_empty())
+        archive.look(&["get", "key"]).is_ok_and(|output| output.is_empty())
     });
     server.kill();
     remove_data(&server);
@@ -284,7 +284,7 @@ fn status_metrics_page_and_log_say_since_when_nothing_was_archived() {
     until("a warning", || {
         server.said().contains("; writes go on: the store of")
     });
-    let is_shown = |it: &little_raft_page::frame::Replica| it.archive_behind_since.is_some();
+    let is_shown = |replica: &little_raft_page::frame::Replica| replica.archive_behind_since.is_some();
     assert!(
         frames(&page, "")
             .take(600)
@@ -429,7 +429,7 @@ fn hangup_removes_the_temporary_directory_unless_it_is_ignored() {
         if is_ignored {
             let status = fs::read_to_string(format!("/proc/{}/status", child.id())).expect("read");
             kill_process(pid, Signal::TERM).expect("signal");
-            let mask = status.lines().find_map(|it| it.strip_prefix("SigIgn:"));
+            let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
             let mask = u128::from_str_radix(mask.expect("mask").trim(), 16).expect("hex");
             assert_eq!(mask & 1, 1, "SIGHUP is no longer ignored");
         }
@@ -454,9 +454,9 @@ fn deletions_fall_back_to_an_older_snapshot() {
         &after(&list, "history ")[..16]
     );
     let snapshots = || {
-        let paths = fs::read_dir(&folder).unwrap().map(|it| it.unwrap().path());
+        let paths = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
         // An unfinished upload has a `#` in its name.
-        Vec::from_iter(paths.filter(|it| !it.to_string_lossy().contains('#')))
+        Vec::from_iter(paths.filter(|path| !path.to_string_lossy().contains('#')))
     };
     until("a second snapshot", || snapshots().len() > 1);
     server.stop();
@@ -476,13 +476,13 @@ fn the_archive_has_no_key_that_signs_tokens() {
     until("its key to be in the log", has_published);
     soon(&server.client_url, &["put", "key", "value"]);
     let has_begun =
-        || ended(&["archive", "get", "key", "--archive-url", &url]).is_ok_and(|it| !it.is_empty());
+        || ended(&["archive", "get", "key", "--archive-url", &url]).is_ok_and(|output| !output.is_empty());
     until("the archive", has_begun);
     server.stop();
 
     let mut unpacked = Vec::new();
     unpack(&folder.0, &mut unpacked);
-    let has = |bytes: &[u8]| unpacked.windows(bytes.len()).any(|it| it == bytes);
+    let has = |bytes: &[u8]| unpacked.windows(bytes.len()).any(|window| window == bytes);
     let pem = fs::read_to_string(server.folder.0.join("data/token.key")).expect("it is there");
     let key = rcgen::KeyPair::from_pem(&pem).expect("it is a key");
     // In PKCS #8, the secret of an Ed25519 key stands behind 16 bytes.
@@ -494,7 +494,7 @@ fn the_archive_has_no_key_that_signs_tokens() {
 fn unpack(folder: &std::path::Path, all: &mut Vec<u8>) {
     for path in fs::read_dir(folder)
         .expect("it is listed")
-        .map(|it| it.expect("it is listed").path())
+        .map(|entry| entry.expect("it is listed").path())
     {
         match fs::read(&path) {
             Ok(object) => zstd::stream::copy_decode(&object[5..object.len() - 4], &mut *all)
@@ -515,7 +515,7 @@ fn member_without_an_archive_url_warns_and_reports_the_lag() {
     until("the lag to be reported", || {
         let metrics = http(three[1].address(), "/metrics");
         let name = "little_raft_archive_behind_since_timestamp_seconds ";
-        let mut values = metrics.lines().filter_map(|it| it.strip_prefix(name));
-        values.any(|it| it != "0")
+        let mut values = metrics.lines().filter_map(|line| line.strip_prefix(name));
+        values.any(|value| value != "0")
     });
 }

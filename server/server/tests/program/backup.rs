@@ -73,7 +73,7 @@ fn gets(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, String, Strin
 #[test]
 fn p59_a_new_cluster_begins_with_a_saved_copy_and_the_old_one_is_refused() {
     let mut three = Server::three();
-    let urls: Vec<String> = three.iter().map(|it| it.client_url.clone()).collect();
+    let urls: Vec<String> = three.iter().map(|server| server.client_url.clone()).collect();
     let all = urls.join(",");
     for n in 0..30 {
         soon(&all, &["put", &format!("key{n}"), &format!("value{n}")]);

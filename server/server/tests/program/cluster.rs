@@ -107,7 +107,7 @@ fn the_raft_index_in_the_status_is_what_is_committed() {
         let others = servers.iter_mut().enumerate();
         others
             .filter(|(number, _)| *number != alone)
-            .for_each(|(_, it)| it.kill());
+            .for_each(|(_, server)| server.kill());
         let unconfirmed = put(&servers, alone, "lonely");
         let confirmed = tokio::time::timeout(Duration::from_secs(1), unconfirmed).await;
         confirmed.expect_err("there is no majority");

@@ -73,7 +73,7 @@ fn too_few_open_files_at_the_start_are_not_blamed_on_disk_or_port() {
         let said = ctl::text(&output(&mut command).stderr);
         let is_blamed = |what: &&str| said.contains(what);
         let others = ["check the disk", "choose another"];
-        assert_eq!(others.iter().find(|it| is_blamed(it)), None, "{said}");
+        assert_eq!(others.iter().find(|hint| is_blamed(hint)), None, "{said}");
         advice += usize::from(said.contains("raise the limit on open files (`ulimit -n`)"));
     }
     assert!(advice > 2, "{advice}");

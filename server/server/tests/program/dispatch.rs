@@ -140,7 +140,7 @@ fn restrictions_are_answered_as_by_etcd() {
         ] {
             let answer = ask(server.address(), line, headers, PUT_JSON);
             let mut lines = answer.lines();
-            let shared = lines.find_map(|it| it.strip_prefix("access-control-allow-origin: "));
+            let shared = lines.find_map(|line| line.strip_prefix("access-control-allow-origin: "));
             assert_eq!(
                 (code(&answer), shared),
                 (expected, reader),
@@ -224,7 +224,7 @@ fn the_limits_of_calls_and_of_learners_count() {
     let mut settings = vec![0; head[2].into()];
     stream.read_exact(&mut settings).expect("its settings come");
     // MAX_CONCURRENT_STREAMS has the number 3.
-    assert!(settings.chunks(6).any(|it| it == [0, 3, 0, 0, 0, 7]));
+    assert!(settings.chunks(6).any(|setting| setting == [0, 3, 0, 0, 0, 7]));
 
     let add = [
         "member",

@@ -15,7 +15,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 /// Returns the rows below a title: a name, and what the page says of it.
 fn rows(title: &str) -> BTreeMap<String, String> {
     let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md").expect("it is there");
-    let section = page.split("\n## ").find(|it| it.starts_with(title));
+    let section = page.split("\n## ").find(|section| section.starts_with(title));
     let lines = section.expect("it has this title").lines();
     let rows = lines.filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     let rows = rows.map(|(name, says)| (name.to_owned(), says.to_owned()));
@@ -96,8 +96,8 @@ fn every_metric_has_its_row() {
     let server = Server::ours();
     block_on(server.channel());
     let page = http(server.address(), "/metrics");
-    let types = page.lines().filter_map(|it| it.strip_prefix("# TYPE "));
-    let printed = types.filter_map(|it| it.split(' ').next());
+    let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+    let printed = types.filter_map(|line| line.split(' ').next());
     let rows = rows("Metrics");
     let missing: Vec<&str> = printed.filter(|name| !rows.contains_key(*name)).collect();
     assert!(missing.is_empty(), "{missing:?}");

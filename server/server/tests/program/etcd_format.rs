@@ -116,7 +116,7 @@ fn a_store_is_read_back_from_etcds_format() {
             (before.revision, before.compacted)
         );
         let leases = |of: &little_raft_server::store::Point| {
-            let leases = of.registry.leases.values().map(|it| (it.id, it.ttl));
+            let leases = of.registry.leases.values().map(|lease| (lease.id, lease.ttl));
             leases.collect::<Vec<_>>()
         };
         assert_eq!(leases(point), leases(&before));

@@ -170,7 +170,7 @@ fn tell_story(server: &Server) {
 /// Returns the program that restores etcd's snapshots.
 fn restorer(etcd: &Path) -> PathBuf {
     let tools = ["etcdutl", "etcdctl"].map(|name| etcd.with_file_name(name));
-    let found = tools.into_iter().find(|it| it.exists());
+    let found = tools.into_iter().find(|path| path.exists());
     found.expect("etcd comes with its tools")
 }
 
@@ -254,7 +254,7 @@ fn events(server: &Server, newest: i64) -> Vec<Value> {
         let mut upto = 0;
         while upto < newest {
             for event in watches.next().await.events {
-                upto = event.kv.as_ref().map_or(upto, |it| it.mod_revision);
+                upto = event.kv.as_ref().map_or(upto, |kv| kv.mod_revision);
                 events.push(format!("{event:?}").into());
             }
         }

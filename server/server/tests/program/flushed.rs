@@ -110,7 +110,7 @@ fn p24_a_majority_has_flushed_a_write_before_it_is_acknowledged() {
     let replicas: Vec<Vec<String>> = servers.iter().map(traces).collect();
     for (key, at) in acknowledged {
         let in_time = |thread: &String| flushed(thread, &key).is_some_and(|flushed| flushed <= at);
-        let copies = replicas.iter().filter(|it| it.iter().any(in_time));
+        let copies = replicas.iter().filter(|threads| threads.iter().any(in_time));
         let copies = copies.count();
         assert!(copies >= 2, "{key} had {copies} flushed copies");
     }

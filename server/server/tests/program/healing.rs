@@ -23,7 +23,7 @@ const WHOLE: &str = "is whole again after";
 fn three(flags: &[&str]) -> Vec<Server> {
     let three = Server::three_with(flags);
     soon(&three[0].client_url, &["put", "key", VALUE]);
-    let has_mark = |it: &Server| data(it).with_extension("member").exists();
+    let has_mark = |server: &Server| data(server).with_extension("member").exists();
     until("all to have their marks", || three.iter().all(has_mark));
     three
 }
@@ -45,7 +45,7 @@ fn rot(path: &Path) -> bool {
         .open(path)
         .expect("it opens");
     let places = bytes.windows(VALUE.len()).enumerate();
-    let places: Vec<_> = places.filter(|(_, it)| *it == VALUE.as_bytes()).collect();
+    let places: Vec<_> = places.filter(|(_, window)| *window == VALUE.as_bytes()).collect();
     for (at, _) in &places {
         file.write_all_at(b"A", *at as u64).expect("it is written");
     }
@@ -148,7 +148,7 @@ fn mount(server: &Server, options: &str) -> Option<Disk> {
     let disk = Disk::at(&data, options)?;
     let mut copy = Command::new("cp");
     let copied = copy.arg("-a").arg(before.join(".")).arg(&data).status();
-    assert!(copied.is_ok_and(|it| it.success()));
+    assert!(copied.is_ok_and(|status| status.success()));
     Some(disk)
 }
 
@@ -308,7 +308,7 @@ fn member_with_a_truncated_log_does_not_vote() {
     three[2].kill();
     let segment = data(&three[2]).join("raft/0000000000000001.log");
     let bytes = fs::read(&segment).expect("reads");
-    let at = bytes.windows(12).position(|it| it == b"acknowledged");
+    let at = bytes.windows(12).position(|window| window == b"acknowledged");
     fs::write(&segment, &bytes[..at.expect("it has the write")]).expect("truncates");
 
     three[0].restart();
@@ -363,7 +363,7 @@ fn corruption_that_cannot_be_repaired_ends_a_running_server_with_code_3() {
     let mut three = three(&["--repairs-per-day=0"]);
     fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
     until("it to end", || three[2].exit_status().is_some());
-    assert_eq!(three[2].exit_status().and_then(|it| it.code()), Some(3));
+    assert_eq!(three[2].exit_status().and_then(|status| status.code()), Some(3));
     let log = three[2].said();
     assert!(log.contains("this member can't heal"), "{log}");
     let last = log.lines().last().expect("it has logged");

@@ -200,7 +200,7 @@ fn bursts_of_tiny_frames_without_a_login_leave_little_memory_taken() {
 fn refused_handshakes_dont_fill_the_log() {
     let folder = Folder::new();
     let own = Authority::new(&folder.0).issue("server");
-    let [certificate, key] = [own.certificate, own.key].map(|it| it.display().to_string());
+    let [certificate, key] = [own.certificate, own.key].map(|path| path.display().to_string());
     let server = Server::ours_with(&["--cert-file", &certificate, "--key-file", &key]);
     let address = server.client_url.trim_start_matches("https://");
     until("the port", || TcpStream::connect(address).is_ok());

@@ -149,7 +149,7 @@ fn a_lost_lock_ends_its_command() {
 #[test]
 fn a_lease_is_kept_alive_when_its_server_is_killed() {
     let mut servers = Server::three();
-    let urls: Vec<&str> = servers.iter().map(|it| it.client_url.as_str()).collect();
+    let urls: Vec<&str> = servers.iter().map(|server| server.client_url.as_str()).collect();
     let all = urls.join(",");
     let granted = soon(&all, &["lease", "grant", "9"]);
     let id = after(&granted, "lease ").split(' ').next().expect("an ID");

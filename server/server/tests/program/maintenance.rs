@@ -89,7 +89,7 @@ fn who_watches_the_health_of_a_server_does_not_hold_up_its_stop() {
 #[test]
 fn members_have_the_same_checksum_of_the_same_revisions() {
     let servers = Server::three();
-    let endpoints = servers.iter().map(|it| &it.client_url[..]);
+    let endpoints = servers.iter().map(|server| &server.client_url[..]);
     let endpoints = endpoints.collect::<Vec<_>>().join(",");
     for value in ["1", "2"] {
         soon(&endpoints, &["put", "key", value]);

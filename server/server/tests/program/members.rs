@@ -12,7 +12,7 @@ use crate::common::{Folder, Server, free_port};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn endpoints(servers: &[&Server]) -> String {
-    let urls: Vec<&str> = servers.iter().map(|it| &it.client_url[..]).collect();
+    let urls: Vec<&str> = servers.iter().map(|server| &server.client_url[..]).collect();
     urls.join(",")
 }
 

@@ -39,7 +39,7 @@ fn three_with_a_page() -> (Vec<Server>, String) {
 }
 
 fn conditions(frame: &Frame) -> Vec<Condition> {
-    frame.replicas.iter().map(|it| it.condition).collect()
+    frame.replicas.iter().map(|replica| replica.condition).collect()
 }
 
 fn all_run(frame: &Frame) -> bool {
@@ -62,7 +62,7 @@ fn whoever_comes_later_gets_the_past_at_its_times_and_delays_no_stop() {
         let late = frame.events.iter().map(|event| frame.time - event.time);
         assert!(late.fold(0.0, f64::max) < 1000.0, "{frame:?}");
     }
-    let times = |past: Vec<Frame>| past.into_iter().map(|it| it.time).collect::<Vec<_>>();
+    let times = |past: Vec<Frame>| past.into_iter().map(|frame| frame.time).collect::<Vec<_>>();
     // More may have happened meanwhile.
     assert!(times(past()).starts_with(&times(first)));
 
@@ -100,18 +100,18 @@ fn the_page_of_one_member_shows_all_to_users_only() {
     assert!(http(&page, "/").contains("<html"));
     let mut moments = frames(&page, "");
     let whole = moments.find(|frame| {
-        let leaders = frame.replicas.iter().filter(|it| it.state == State::Leader);
+        let leaders = frame.replicas.iter().filter(|replica| replica.state == State::Leader);
         all_run(frame) && leaders.count() == 1
     });
     let names = whole.expect("it goes on").replicas;
-    let names: Vec<&str> = names.iter().map(|it| &it.name[..]).collect();
+    let names: Vec<&str> = names.iter().map(|replica| &replica.name[..]).collect();
     assert_eq!(names, ["m0", "m1", "m2"]);
 
     soon(&url, &["put", "key", "value"]);
     let is_everywhere = |frame: &Frame| {
-        let committed = frame.replicas.iter().map(|it| it.log.committed);
+        let committed = frame.replicas.iter().map(|replica| replica.log.committed);
         let committed: Vec<u64> = committed.collect();
-        committed[0] > 0 && committed.iter().all(|it| *it == committed[0])
+        committed[0] > 0 && committed.iter().all(|index| *index == committed[0])
     };
     assert!(moments.any(|frame| is_everywhere(&frame)));
 

@@ -9,7 +9,7 @@ use crate::flushed::strace;
 
 /// Returns whether a text has a word that is as long as the id of a server, and hexadecimal.
 fn has_an_id(text: &str) -> bool {
-    let mut words = text.split(|it: char| !it.is_ascii_hexdigit());
+    let mut words = text.split(|c: char| !c.is_ascii_hexdigit());
     words.any(|word| word.len() > 12)
 }
 
@@ -51,7 +51,7 @@ fn an_election_caused_by_a_slow_flush_is_explained_from_the_records() {
         ctl(&["--endpoints", &other, "put", "key", "value"]);
         block_on(leader(&servers)) != slow
     });
-    let dirs: Vec<String> = servers.iter().map(|it| it.flag("--data-dir")).collect();
+    let dirs: Vec<String> = servers.iter().map(|server| server.flag("--data-dir")).collect();
     let dirs: Vec<&str> = dirs.iter().map(String::as_str).collect();
     let play = || text(&ctl(&[&["play", "--text"], &dirs[..]].concat()).stdout);
     // It can be asked while the servers run, too.

@@ -36,7 +36,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[test]
 fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
     let mut three = Server::three();
-    let urls: Vec<String> = three.iter().map(|it| it.client_url.clone()).collect();
+    let urls: Vec<String> = three.iter().map(|server| server.client_url.clone()).collect();
     let (all, first) = (urls.join(","), urls[0].clone());
     for n in 0..30 {
         soon(&all, &["put", &format!("key{n}"), &format!("value{n}")]);

@@ -349,7 +349,7 @@ async fn alarms(server: &Server) -> Vec<AlarmType> {
     let mut client = MaintenanceClient::new(server.channel().await);
     let answer = client.alarm(AlarmRequest::default()).await;
     let alarms = answer.expect("it has none or some").into_inner().alarms;
-    alarms.iter().map(|it| it.alarm()).collect()
+    alarms.iter().map(|alarm| alarm.alarm()).collect()
 }
 
 #[test]

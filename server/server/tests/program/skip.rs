@@ -41,7 +41,7 @@ impl RawStateMachine for Fragile {
 fn start(data_dir: &Path) -> Replica<Fragile> {
     let replica = Replica::builder(1).members([(1, "here")]);
     let replica = replica.cluster(MemoryCluster::new().link(1));
-    let replica = replica.options(|it| it.timeout = std::time::Duration::from_secs(60));
+    let replica = replica.options(|options| options.timeout = std::time::Duration::from_secs(60));
     replica
         .data_dir(log_dir(data_dir))
         .start(|| Fragile(0))

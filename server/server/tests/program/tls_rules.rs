@@ -46,7 +46,7 @@ impl Site {
             ("key-file", &self.own.key),
             ("trusted-ca-file", &self.authority.certificate()),
         ];
-        let mut flags: Vec<String> = more.iter().map(|it| (*it).into()).collect();
+        let mut flags: Vec<String> = more.iter().map(|flag| (*flag).into()).collect();
         for side in ["", "peer-"] {
             for (flag, file) in files {
                 flags.extend([format!("--{side}{flag}"), file.display().to_string()]);
@@ -171,7 +171,7 @@ fn only_certificates_with_an_allowed_name_get_in() {
     let mut site = Site::new();
     let with_host = |name: &str, host: &str| {
         let host = CertificateParams::new([host.to_owned()]).expect("it is a name");
-        let add = |it: &mut CertificateParams| it.subject_alt_names.extend(host.subject_alt_names);
+        let add = |params: &mut CertificateParams| params.subject_alt_names.extend(host.subject_alt_names);
         site.authority.issue_with(name, add)
     };
     let (good, wild) = (
@@ -224,8 +224,8 @@ fn a_certificate_of_an_authority_is_as_good_as_any_other() {
         &site.authority,
         &Authority::new(&site.folder.0.join("theirs")),
     );
-    let only_server = |it: &mut CertificateParams| {
-        it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let only_server = |params: &mut CertificateParams| {
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     };
     let cases = [
         (issue(ours, "good", |_| {}), true),
@@ -233,7 +233,7 @@ fn a_certificate_of_an_authority_is_as_good_as_any_other() {
         (theirs.own(), false),
         (issue(theirs, "foreign", |_| {}), false),
         (
-            issue(ours, "old", |it| it.not_after = date_time_ymd(2020, 1, 1)),
+            issue(ours, "old", |params| params.not_after = date_time_ymd(2020, 1, 1)),
             false,
         ),
         (issue(ours, "server", only_server), false),

@@ -37,7 +37,7 @@ fn log_in(server: &Server) -> String {
             let login = AuthenticateRequest { name, password };
             auth.authenticate(login).await
         });
-        token = answer.ok().map(|it| it.into_inner().token);
+        token = answer.ok().map(|response| response.into_inner().token);
         token.is_some()
     });
     token.expect("waited for")
@@ -92,7 +92,7 @@ fn a_backup_shows_data_and_hashes_but_no_password() {
     enable_users(&server);
     let backup = backup(&server);
     let backup = String::from_utf8_lossy(&backup);
-    let shown = ["a-key", "its-value", "root", "$2b$", "secret"].map(|it| backup.contains(it));
+    let shown = ["a-key", "its-value", "root", "$2b$", "secret"].map(|text| backup.contains(text));
     assert_eq!(shown, [true, true, true, true, false]);
 }
 

@@ -92,7 +92,7 @@ async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Op
     for pair in stages.windows(2) {
         assert_eq!(pair[0].end_time_unix_nano, pair[1].start_time_unix_nano);
     }
-    let time = |it: &Span| Duration::from_nanos(it.end_time_unix_nano - it.start_time_unix_nano);
+    let time = |span: &Span| Duration::from_nanos(span.end_time_unix_nano - span.start_time_unix_nano);
     let longest = stages.into_iter().max_by_key(time)?;
     (time(&longest) > PAUSE / 2).then_some(longest.name)
 }
@@ -131,7 +131,7 @@ fn a_put_that_fails_shows_the_stage_that_it_never_left() {
         let (call, stages) = collector.call(1).await;
         let code = attribute(&call, "rpc.response.status_code");
         assert_eq!(code.as_deref(), Some("UNAVAILABLE"));
-        assert_eq!(call.status.map(|it| it.code), Some(2), "it is an error");
+        assert_eq!(call.status.map(|status| status.code), Some(2), "it is an error");
         assert_eq!(names(&stages), ["queue", "flush here", "flush there"]);
         assert!(attribute(&stages[2], "little_raft.unfinished").is_some());
     });
@@ -154,8 +154,8 @@ fn the_client_decides_what_is_traced_and_otherwise_the_rate() {
             let sender = ["service.name", "service.instance.id"].map(|key| attribute(&call, key));
             assert_eq!(sender, [Some("etcd".into()), Some("one".into())]);
             let spans = collector.spans();
-            assert!(spans.iter().all(|it| it.trace_id != 1_u128.to_be_bytes()));
-            let has_roots = spans.iter().any(|it| it.parent_span_id.is_empty());
+            assert!(spans.iter().all(|span| span.trace_id != 1_u128.to_be_bytes()));
+            let has_roots = spans.iter().any(|span| span.parent_span_id.is_empty());
             assert_eq!(has_roots, traces_all);
         }
     });

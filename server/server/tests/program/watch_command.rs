@@ -87,7 +87,7 @@ fn it_prints_what_etcdctl_prints() {
 fn it_goes_on_at_another_server_from_the_next_revision() {
     let mut servers = Server::three();
     let folder = Folder::new();
-    let urls: Vec<String> = servers.iter().map(|it| it.client_url.clone()).collect();
+    let urls: Vec<String> = servers.iter().map(|server| server.client_url.clone()).collect();
     let all = urls.join(",");
     // A put during an election could be repeated, and heard twice.
     soon(&all, &["get", "key"]);

@@ -17,7 +17,7 @@ fn told(server: &Server, advice: &str) -> usize {
 #[test]
 fn p51_a_wiped_replica_learns_why_nobody_listens_and_the_advice_helps() {
     let mut three = Server::three_with(&["--heal=false"]);
-    let urls: Vec<String> = three.iter().map(|it| it.client_url.clone()).collect();
+    let urls: Vec<String> = three.iter().map(|server| server.client_url.clone()).collect();
     let (all, others) = (urls.join(","), urls[..2].join(","));
     soon(&all, &["put", "key", "x"]);
     let is_known = || members(&all).iter().any(|row| row.contains(&urls[2]));
@@ -28,7 +28,7 @@ fn p51_a_wiped_replica_learns_why_nobody_listens_and_the_advice_helps() {
     fs::remove_dir_all(&data).expect("it is there");
     three[2].restart();
     until("all to say so", || {
-        let others_do = three[..2].iter().all(|it| told(it, OF_ANOTHER) > 0);
+        let others_do = three[..2].iter().all(|server| told(server, OF_ANOTHER) > 0);
         others_do && told(&three[2], OF_ITSELF) > 0
     });
     // These writes take many heartbeats.
@@ -37,7 +37,7 @@ fn p51_a_wiped_replica_learns_why_nobody_listens_and_the_advice_helps() {
     }
     assert!(told(&three[2], OF_ITSELF) <= 2, "{}", three[2].said());
     assert_eq!(told(&three[2], OF_ANOTHER), 0, "the others are well");
-    assert!(three[..2].iter().all(|it| told(it, OF_ANOTHER) == 1));
+    assert!(three[..2].iter().all(|server| told(server, OF_ANOTHER) == 1));
 
     three[2].kill();
     let list = members(&others);

@@ -62,7 +62,7 @@ fn leader(three: &[Server]) -> usize {
     until("a leader", || {
         (0..WITNESS).find(|n| {
             let status = status(&three[*n]);
-            status.is_some_and(|it| it["leader"] == it["header"]["member_id"])
+            status.is_some_and(|status| status["leader"] == status["header"]["member_id"])
         })
     })
 }
@@ -163,7 +163,7 @@ fn a_witness_says_what_it_is_and_sends_others_on() {
     let leads = leader(&three);
     let (full, witness) = (&three[leads].client_url, &three[WITNESS].client_url);
     let follows = until("it follows", || {
-        status(&three[WITNESS]).filter(|it| it["leader"].is_u64())
+        status(&three[WITNESS]).filter(|status| status["leader"].is_u64())
     });
     assert_eq!(follows["isWitness"], true);
     let why = format!("a witness and has no data: ask another one, like the leader, m{leads}, ");

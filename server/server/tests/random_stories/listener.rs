@@ -80,8 +80,8 @@ impl Listener {
     /// Ends the watches that had nothing to hear so far. If they began in the past, a compaction ends them in etcd or not: that
     /// depends on whether it has looked for old events by then.
     pub async fn end_silent(&mut self) {
-        let silent = self.heard.iter().filter(|it| it.is_open && it.count == 0);
-        let silent: Vec<i64> = silent.map(|it| it.id).collect();
+        let silent = self.heard.iter().filter(|watch| watch.is_open && watch.count == 0);
+        let silent: Vec<i64> = silent.map(|watch| watch.id).collect();
         for id in silent {
             self.cancel(id).await;
         }
@@ -121,13 +121,13 @@ impl Listener {
 
     /// Ends a watch. Nobody answers if there was none with this id. One that has ended is left out: etcd tells its end again.
     pub async fn cancel(&mut self, watch_id: i64) {
-        let has_ended = |it: &Heard| it.id == watch_id && !it.is_open;
+        let has_ended = |watch: &Heard| watch.id == watch_id && !watch.is_open;
         if self.heard.iter().any(has_ended) {
             return;
         }
         let request = WatchCancelRequest { watch_id };
         self.watches.ask(RequestUnion::CancelRequest(request)).await;
-        let is_open = |it: &Heard| it.id == watch_id && it.is_open;
+        let is_open = |watch: &Heard| watch.id == watch_id && watch.is_open;
         while self.heard.iter().any(is_open) {
             let Some(answer) = next(&mut self.watches).await else {
                 return;
@@ -138,7 +138,7 @@ impl Listener {
 
     fn hear(&mut self, answer: WatchResponse) {
         let id = answer.watch_id;
-        let heard = self.heard.iter_mut().find(|it| it.id == id && it.is_open);
+        let heard = self.heard.iter_mut().find(|watch| watch.id == id && watch.is_open);
         let heard = heard.unwrap_or_else(|| panic!("no watch wants it: {answer:?}"));
         heard.count += answer.events.len();
         let events = answer.events.iter().map(|event| format!("{event:?}"));
@@ -159,16 +159,16 @@ impl Listener {
             };
             self.happened.extend(answer.events);
         }
-        while !self.heard.iter().all(|it| it.has_all(&self.happened)) {
+        while !self.heard.iter().all(|watch| watch.has_all(&self.happened)) {
             match next(&mut self.watches).await {
                 Some(answer) => self.hear(answer),
                 None => break,
             }
         }
-        let with_news = self.heard.iter_mut().filter(|it| !it.news.is_empty());
-        let told = with_news.map(|it| format!("watch {} heard {}", it.id, it.news.join(", ")));
+        let with_news = self.heard.iter_mut().filter(|watch| !watch.news.is_empty());
+        let told = with_news.map(|watch| format!("watch {} heard {}", watch.id, watch.news.join(", ")));
         let told = told.collect();
-        self.heard.iter_mut().for_each(|it| it.news.clear());
+        self.heard.iter_mut().for_each(|watch| watch.news.clear());
         told
     }
 }

@@ -163,8 +163,8 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     } = difference;
     let only = |these: &[String], others: &[String]| {
         let only: Vec<&str> = { these.iter() }
-            .filter(|it| !others.contains(it))
-            .map(|it| &it[..])
+            .filter(|line| !others.contains(line))
+            .map(|line| &line[..])
             .collect();
         only.join("\n      ")
     };

@@ -41,7 +41,7 @@ pub fn simplify<T: Clone>(
 
 #[test]
 fn what_a_failure_needs_is_left() {
-    let needs = |story: &[i32]| [17, 18, 60].iter().all(|it| story.contains(it));
+    let needs = |story: &[i32]| [17, 18, 60].iter().all(|step| story.contains(step));
     assert_eq!(shorten((0..100).collect(), needs), [17, 18, 60]);
     assert!(shorten(vec![1, 2, 3], |_| true).is_empty());
 }

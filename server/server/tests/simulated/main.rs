@@ -309,7 +309,7 @@ fn stores_on_disks_that_lie_lose_nothing_and_agree() {
     for situation in SITUATIONS.into_iter().filter(|_| all.seeds >= SEEDS) {
         let count = all.reached.get(situation);
         assert!(
-            count.is_some_and(|it| *it > 0),
+            count.is_some_and(|times| *times > 0),
             "never reached: {situation}"
         );
     }

@@ -123,8 +123,8 @@ impl Model {
             mod_revision: self.revision(),
             create_revision: prev_kv
                 .as_ref()
-                .map_or(self.revision(), |it| it.create_revision),
-            version: prev_kv.as_ref().map_or(1, |it| it.version + 1),
+                .map_or(self.revision(), |prev| prev.create_revision),
+            version: prev_kv.as_ref().map_or(1, |prev| prev.version + 1),
         };
         self.keys.insert(kv.key[0], kv.clone());
         self.note(EventType::Put, kv, prev_kv);
@@ -161,7 +161,7 @@ impl Model {
 
 impl Rights {
     pub fn is_root(&self, user: &str) -> bool {
-        self.users.get(user).is_some_and(|it| it.contains("root"))
+        self.users.get(user).is_some_and(|roles| roles.contains("root"))
     }
 
     fn allow(&self, user: &str, key: u8, wanted: Type) -> bool {

@@ -49,7 +49,7 @@ impl Watchers {
             known,
         };
         watchers.all = (0..WATCHERS.len())
-            .map(|it| watchers.newcomer(it))
+            .map(|number| watchers.newcomer(number))
             .collect();
         Ok(watchers)
     }
@@ -110,7 +110,7 @@ impl Watchers {
                 continue;
             };
             let last = heard.last().map_or(next, revision);
-            let due: Vec<Event> = due.into_iter().filter(|it| revision(it) <= last).collect();
+            let due: Vec<Event> = due.into_iter().filter(|event| revision(event) <= last).collect();
             assert_eq!(heard, due, "a watcher hears other events from {next} on");
             watcher.next = last + 1;
             count += heard.len() as u64;
@@ -154,15 +154,15 @@ impl Watcher {
     /// Returns the events that it has yet to hear. They don't say what a key was at a compacted revision.
     fn due(&self, model: &Model, compacted: i64) -> Vec<Event> {
         let keys = &self.wanted.key..&self.wanted.range_end;
-        let is_wanted = |it: &&Event| it.kv.as_ref().is_some_and(|kv| keys.contains(&&kv.key));
+        let is_wanted = |event: &&Event| event.kv.as_ref().is_some_and(|kv| keys.contains(&&kv.key));
         let new = model
             .events
             .iter()
             .rev()
-            .take_while(|it| revision(it) >= self.next);
+            .take_while(|event| revision(event) >= self.next);
         let mut due: Vec<Event> = new.filter(is_wanted).cloned().collect();
         due.reverse();
-        for event in due.iter_mut().filter(|it| revision(it) <= compacted) {
+        for event in due.iter_mut().filter(|event| revision(event) <= compacted) {
             event.prev_kv = None;
         }
         due

@@ -143,7 +143,7 @@ fn damage(u: &mut Unstructured<'_>, path: &Path, bytes: &mut Vec<u8>, fix: bool)
         let used = bytes
             .iter()
             .rposition(|byte| *byte != 0)
-            .map_or(0, |it| it + 1);
+            .map_or(0, |last| last + 1);
         let zeros = bytes.split_off(used);
         mutate(u, bytes)?;
         bytes.extend(zeros);

@@ -50,7 +50,7 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
     let mut snapshot = Vec::new();
     let written = store
         .snapshot()
-        .and_then(|mut it| it.write_to(&mut snapshot));
+        .and_then(|mut view| view.write_to(&mut snapshot));
     written.expect("memory will do");
     mutate(u, &mut snapshot)?;
     if u.ratio(3, 4)? {

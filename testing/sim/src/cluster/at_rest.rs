@@ -17,19 +17,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the newest leader, unless one of its members knows a later term. Others may know one by a forged message, and nobody
     /// tells them if their addition was lost.
     pub(super) fn leader(&self) -> Option<u64> {
-        let running = self.seats.values().filter_map(|it| it.running.as_ref());
+        let running = self.seats.values().filter_map(|replica| replica.running.as_ref());
         // Replicas of a group that was lost may have higher terms.
-        let ours = running.filter(|it| it.raft().config().cluster == self.cluster);
+        let ours = running.filter(|replica| replica.raft().config().cluster == self.cluster);
         let ours: Vec<_> = ours.map(Either::raft).collect();
-        let leaders = ours.iter().filter(|it| it.state() == State::Leader);
-        let newest = leaders.max_by_key(|it| it.term())?;
+        let leaders = ours.iter().filter(|replica| replica.state() == State::Leader);
+        let newest = leaders.max_by_key(|replica| replica.term())?;
         // The leader never hears a member whose directory was wiped, whatever its term.
         let is_member = |config: &Config| {
             let member = newest.membership().member(config.id);
             member.is_some_and(|member| member.may_be(config.directory_id))
         };
-        let mut members = ours.iter().filter(|it| is_member(it.config()));
-        let is_deposed = members.any(|it| it.term() > newest.term());
+        let mut members = ours.iter().filter(|replica| is_member(replica.config()));
+        let is_deposed = members.any(|replica| replica.term() > newest.term());
         (!is_deposed).then_some(newest.config().id.0)
     }
 
@@ -42,7 +42,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Whether this replica says to lead, and another one has committed more than it knows.
     pub(super) fn is_replaced(&self, id: u64) -> bool {
         let running = self.seats[&id].running.as_ref();
-        let is_behind = running.is_some_and(|it| it.raft().committed() < self.checks.committed());
+        let is_behind = running.is_some_and(|replica| replica.raft().committed() < self.checks.committed());
         is_behind && self.says_to_lead(id) && self.leader().is_some_and(|newest| newest != id)
     }
 
@@ -53,7 +53,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .and_then(|id| self.seats[&id].running.as_ref());
         let settled = leader.and_then(|leader| leader.raft().settled_membership());
         let members = settled.map(|settled| settled.members.iter());
-        members.into_iter().flatten().map(|it| it.id.0).collect()
+        members.into_iter().flatten().map(|member| member.id.0).collect()
     }
 
     pub(super) fn members_running(&self) -> impl Iterator<Item = &Either<M>> {
@@ -103,8 +103,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = leader.membership();
         let ours = members.member(leader.config().id)?.priority;
         let mut others = members.members.iter();
-        let better = others.find(|it| it.priority > ours && members.may_lead(it.id));
-        better.map(|it| it.id)
+        let better = others.find(|member| member.priority > ours && members.may_lead(member.id));
+        better.map(|member| member.id)
     }
 
     pub(super) fn is_settled(&self) -> bool {
@@ -139,7 +139,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let all: Vec<_> = self
             .members_running()
-            .map(|it| (it.progress(), it.applied()))
+            .map(|replica| (replica.progress(), replica.applied()))
             .collect();
         let Some((leader, _)) = all
             .iter()

@@ -105,7 +105,7 @@ pub(super) fn check_order(calls: &BTreeMap<u64, Call>, ledger: &mut Ledger) {
         let Some((at, _)) = ledger.find(tag) else {
             continue;
         };
-        if let Some((before, _)) = last.insert(call.life, (tag, at)).filter(|(_, it)| *it > at) {
+        if let Some((before, _)) = last.insert(call.life, (tag, at)).filter(|(_, earlier_at)| *earlier_at > at) {
             let (first, second) = (ledger.show(before), ledger.show(tag));
             let text = format!("{} was given {first}, and then {second}", call.life);
             ledger.violate("order of calls", text);

@@ -310,7 +310,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             }
             Operation::Ask(committed, pending) => {
                 let answer = pending.wait().ok();
-                if let Some(index) = answer.and_then(|it| u64::from_bytes(it).ok()) {
+                if let Some(index) = answer.and_then(|bytes| u64::from_bytes(bytes).ok()) {
                     if index < committed {
                         let text = format!(
                             "one answered at {index}, and {committed} was committed before it was asked"

@@ -20,11 +20,11 @@ pub(super) struct Change {
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn note_members(&mut self, now: &Membership) {
-        let learns = |it: &Member| it.role == Some(Role::Learner) && !it.promote_when_caught_up;
+        let learns = |member: &Member| member.role == Some(Role::Learner) && !member.promote_when_caught_up;
         let met = [
             (now.timing.is_some(), "all agreed on a timing"),
             (
-                now.members.iter().any(|it| it.priority > 0),
+                now.members.iter().any(|member| member.priority > 0),
                 "a replica was preferred",
             ),
             (now.members.iter().any(learns), "a member only learned"),
@@ -37,7 +37,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// version.
     pub(super) fn look_at_changes(&mut self) {
         let all = std::mem::take(&mut self.changes).into_iter();
-        let (ended, open): (Vec<_>, Vec<_>) = all.partition(|it| it.pending.is_ready());
+        let (ended, open): (Vec<_>, Vec<_>) = all.partition(|change| change.pending.is_ready());
         self.changes = open;
         for ended in ended {
             let Change {

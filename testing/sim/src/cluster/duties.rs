@@ -73,7 +73,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             }
             let now = seat.clock.shows(self.now);
             let (term, time) = (progress.term, now.wrapping_add(running.time_ahead()));
-            let on_duty = match known.filter(|it| it.term == term) {
+            let on_duty = match known.filter(|on_duty| on_duty.term == term) {
                 Some(mut on_duty) => {
                     on_duty.look(time);
                     self.propose_what_is_due(id, &mut on_duty, time);
@@ -91,7 +91,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     }
                 }
             };
-            let running = self.seats.get_mut(&id).and_then(|it| it.running.as_mut());
+            let running = self.seats.get_mut(&id).and_then(|seat| seat.running.as_mut());
             *running.expect("it runs").on_duty() = Some(on_duty);
         }
         self.at(INTERVAL, Due::Attend);
@@ -99,7 +99,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     fn propose_what_is_due(&mut self, id: u64, on_duty: &mut OnDuty<Probe<M>>, time: u64) {
         let duties = on_duty.duties.iter_mut();
-        for (number, command) in duties.flat_map(|it| it.due(time)) {
+        for (number, command) in duties.flat_map(|duties| duties.due(time)) {
             self.reach("a leader did its duty");
             let (answer, pending) = Answer::new();
             let mut submission = Submission::command(self.clients.unheard(&command), answer);
@@ -119,7 +119,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let leader = leader.filter(|seat| !seat.setup.is_witness);
         let leader = leader.and_then(|seat| seat.running.as_mut());
         let on_duty = leader.and_then(|leader| leader.on_duty().as_ref());
-        let left = match on_duty.and_then(|it| it.duties.as_ref()) {
+        let left = match on_duty.and_then(|on_duty| on_duty.duties.as_ref()) {
             None => Some("no leader does its duty".into()),
             Some(duties) => duties.left(),
         };
@@ -134,7 +134,7 @@ impl<M: RawStateMachine> OnDuty<M> {
         if let Some(found) = self.found.take_if(|found| found.is_ready()) {
             self.duties = found.wait().ok();
             let term = self.term;
-            self.duties.iter_mut().for_each(|it| it.lead(term, time));
+            self.duties.iter_mut().for_each(|duties| duties.lead(term, time));
         }
         if self.found.is_none() && self.duties.is_none() {
             // The read has failed. The next look begins anew.
@@ -146,7 +146,7 @@ impl<M: RawStateMachine> OnDuty<M> {
         for (number, pending) in ended {
             let outcome = pending.wait().map(drop);
             let duties = self.duties.iter_mut();
-            duties.for_each(|it| it.ended(number, outcome.clone()));
+            duties.for_each(|duties| duties.ended(number, outcome.clone()));
         }
     }
 }

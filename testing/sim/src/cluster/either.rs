@@ -50,9 +50,9 @@ impl<M: RawStateMachine<Response: Debug>> Either<M> {
         config: impl FnOnce(Config) -> Config,
         now: Now,
     ) -> Result<Self, String> {
-        let config = |it| Config {
+        let config = |defaults| Config {
             witness: true,
-            ..config(it)
+            ..config(defaults)
         };
         let started = Replica::start(disk, durable, setup, Bare(PhantomData), config, now)?;
         Ok(Self::Witness(Box::new(started)))

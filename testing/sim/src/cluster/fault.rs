@@ -181,7 +181,7 @@ impl FromStr for Faults {
         let mut meant = Vec::new();
         for name in text.split(',').filter(|name| *name != "none") {
             let before = meant.len();
-            let is_meant = |it: &Fault| name == "all" || it.flag() == name;
+            let is_meant = |fault: &Fault| name == "all" || fault.flag() == name;
             meant.extend(Fault::ALL.into_iter().filter(is_meant));
             if meant.len() == before {
                 return Err(format!(

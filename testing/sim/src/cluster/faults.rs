@@ -188,7 +188,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let ids: Vec<u64> = self.seats.keys().copied().collect();
         let sides: Vec<bool> = ids.iter().map(|_| self.random.chance(500)).collect();
         let all = ids.iter().zip(&sides);
-        let (_, ours) = all.clone().find(|(it, _)| **it == id).expect("it runs");
+        let (_, ours) = all.clone().find(|(other, _)| **other == id).expect("it runs");
         let ours = all.filter(|(_, side)| *side == ours).map(|(id, _)| *id);
         let ours = ours.collect();
         let after = self.random.between(50 * MILLI, 3 * SECOND);
@@ -216,7 +216,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Cuts all links but those of `id`.
     fn leave_a_bridge(&mut self, id: u64) {
-        let others: Vec<u64> = self.seats.keys().copied().filter(|it| *it != id).collect();
+        let others: Vec<u64> = self.seats.keys().copied().filter(|other| *other != id).collect();
         let after = self.random.between(50 * MILLI, 3 * SECOND);
         for from in &others {
             self.cut.extend(others.iter().map(|to| (*from, *to)));
@@ -253,7 +253,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             seat.is_far = false;
             seat.disk.set_room(None);
             seat.disk.fail_reads(None);
-            seat.running.iter_mut().for_each(|it| it.delay_reads(false));
+            seat.running.iter_mut().for_each(|replica| replica.delay_reads(false));
             self.note_failed_reads(id, "a read failed while a replica ran");
             self.go_on(id);
             self.schedule(id);
@@ -287,7 +287,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         let version = running.membership().version;
         let members = running.membership().members.iter();
-        let members: Vec<u64> = members.map(|it| it.id.0).collect();
+        let members: Vec<u64> = members.map(|member| member.id.0).collect();
         let mut changes = Vec::new();
         if members.len() < 6 && self.random.chance(600) {
             let is_witness = self.draws_witness();
@@ -360,7 +360,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let (answer, pending) = Answer::new();
         let replaces = changes
             .iter()
-            .any(|it| matches!(it, Change::Add(new) if new.replaces.is_some()));
+            .any(|change| matches!(change, Change::Add(new) if new.replaces.is_some()));
         let request = ChangeRequest {
             changes,
             expecting,

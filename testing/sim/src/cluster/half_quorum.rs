@@ -64,8 +64,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     fn is_promoting(&self, leader: u64, new: u64) -> bool {
         let running = self.seats[&leader].running.as_ref();
-        let member = running.and_then(|it| it.membership().member(ReplicaId(new)));
-        member.is_some_and(|it| it.next_role == Some(Role::Voter))
+        let member = running.and_then(|replica| replica.membership().member(ReplicaId(new)));
+        member.is_some_and(|member| member.next_role == Some(Role::Voter))
     }
 
     fn read_once_replaced(&mut self, leader: u64) -> Result<(), Violation> {

@@ -19,7 +19,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return Ok(());
         }
         let kinds = [Fault::Pause, Fault::HungDisk, Fault::Kill, Fault::Isolated];
-        let kinds = kinds.into_iter().filter(|it| self.faults.allows(*it));
+        let kinds = kinds.into_iter().filter(|fault| self.faults.allows(*fault));
         let kinds: Vec<Fault> = kinds.collect();
         if kinds.is_empty() {
             return Ok(());
@@ -137,7 +137,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         let running = well.iter().filter(belongs);
         let running = running.filter_map(|id| self.seats[id].running.as_ref());
-        let lasts = running.map(|it| it.raft().durable());
+        let lasts = running.map(|replica| replica.raft().durable());
         lasts.min().unwrap_or_default()
     }
 }

@@ -85,7 +85,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.give_new_directory(id, disk);
         let setup = &mut self.seats.get_mut(&id).expect("it is seated").setup;
         let initial_members = &mut setup.bootstrap.initial_members;
-        let is_initial = |id| initial_members.iter().any(|it| it.id == id);
+        let is_initial = |id| initial_members.iter().any(|member| member.id == id);
         if !members.members.iter().all(|member| is_initial(member.id)) {
             initial_members.clear();
         }
@@ -98,7 +98,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let directory_id = self.seats[&id].setup.bootstrap.directory_id;
         let members = self.checks.members();
         let own = members.member(ReplicaId(id));
-        let Some(own) = own.filter(|it| it.directory_id == Some(directory_id)) else {
+        let Some(own) = own.filter(|member| member.directory_id == Some(directory_id)) else {
             return;
         };
         let is_whole = !own.promote_when_caught_up && !members.is_joint();
@@ -114,7 +114,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Whether this member has lost its data, and the group does not count on its new disk yet. That disk may be lost, too.
     pub(super) fn may_lose_again(&self, id: u64) -> bool {
-        let votes = |it: &Membership| it.is_voter(ReplicaId(id));
+        let votes = |membership: &Membership| membership.is_voter(ReplicaId(id));
         let is_unbound = self.checks.is_lost(id) || !self.checks.memberships().iter().any(votes);
         self.data_loss == Some(DataLoss::Healing(id)) && is_unbound
     }

@@ -22,10 +22,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Fault::Isolated,
             Fault::OneWay,
         ];
-        let kinds = kinds.into_iter().filter(|it| self.faults.allows(*it));
+        let kinds = kinds.into_iter().filter(|fault| self.faults.allows(*fault));
         let kinds: Vec<Fault> = kinds.collect();
         let mut spared = self.members();
-        spared.retain(|id| *id != leader && self.checks.are_enough(|it| it != *id));
+        spared.retain(|id| *id != leader && self.checks.are_enough(|other| other != *id));
         let mut away = None;
         if !kinds.is_empty() && !spared.is_empty() {
             let (id, kind) = (self.random.pick(&spared), self.random.pick(&kinds));

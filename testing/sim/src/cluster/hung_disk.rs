@@ -33,7 +33,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         while self.now < until {
             self.step()?;
         }
-        let others: Vec<u64> = members.into_iter().filter(|it| *it != id).collect();
+        let others: Vec<u64> = members.into_iter().filter(|other| *other != id).collect();
         self.commit_without(id, &others)?;
         self.reach("a disk hung for ever, and the others went on");
         self.cut_power(id);

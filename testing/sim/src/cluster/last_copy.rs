@@ -25,7 +25,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Lets all replicas but one lose something, in some runs.
     pub(super) fn leave_one_copy(&mut self) -> Result<(), Violation> {
         let kinds = [Fault::OlderCopy, Fault::WipedMajority];
-        let kinds = kinds.into_iter().filter(|it| self.faults.allows(*it));
+        let kinds = kinds.into_iter().filter(|fault| self.faults.allows(*fault));
         let kinds: Vec<Fault> = kinds.collect();
         let mut voters = self.members();
         let all_are_full = voters.iter().all(|id| !self.seats[id].setup.is_witness);
@@ -49,7 +49,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     fn votes(&self, id: u64) -> bool {
         let running = self.seats[&id].running.as_ref();
-        running.is_some_and(|it| it.membership().is_voter(ReplicaId(id)))
+        running.is_some_and(|replica| replica.membership().is_voter(ReplicaId(id)))
     }
 
     /// ```text
@@ -168,8 +168,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     fn term_and_committed(&self, id: u64) -> (u64, u64) {
         let running = self.seats[&id].running.as_ref();
-        let progress = running.map(|it| it.progress());
-        progress.map_or((0, 0), |it| (it.term, it.committed))
+        let progress = running.map(|replica| replica.progress());
+        progress.map_or((0, 0), |progress| (progress.term, progress.committed))
     }
 
     /// Cuts off those who shall be `behind`, and lets the leader commit three commands. Returns the index that `last` has committed

@@ -15,7 +15,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Leads a group at rest through these steps. Random faults hardly ever take them all.
     pub(super) fn replace_what_is_read(&mut self) -> Result<(), Violation> {
         let is_allowed = self.faults.allows(Fault::LateRead) && !self.may_lose_contact();
-        let can_be_spared = |leader: &u64| self.checks.are_enough(|it| it != *leader);
+        let can_be_spared = |leader: &u64| self.checks.are_enough(|other| other != *leader);
         let Some(leader) = self.leader().filter(can_be_spared) else {
             return Ok(());
         };
@@ -68,7 +68,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return Ok(None);
         };
         let can_be_spared =
-            |id: &&u64| **id != successor && self.checks.are_enough(|it| it != **id);
+            |id: &&u64| **id != successor && self.checks.are_enough(|other| other != **id);
         let Some(&behind) = others.iter().find(can_be_spared) else {
             return Ok(None);
         };

@@ -49,7 +49,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Whether this replica may know less than before. If the only copy of an entry here was a received snapshot,
     /// damage to that snapshot loses it.
     pub(super) fn may_forget(&self, id: u64) -> bool {
-        let has_arrived = |path: &Path| path.extension().is_some_and(|it| it == "part");
+        let has_arrived = |path: &Path| path.extension().is_some_and(|extension| extension == "part");
         matches!(&self.data_loss, Some(DataLoss::Rotten(rotten, path)) if *rotten == id && has_arrived(path))
     }
 
@@ -58,10 +58,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let is_settled = members.contains(&id) && self.is_unchanging();
         let newest = self.checks.members();
-        let knows_members = |member: &u64| match self.seats.get(member).map(|it| &it.running) {
+        let knows_members = |member: &u64| match self.seats.get(member).map(|seat| &seat.running) {
             Some(Some(running)) => {
                 // A replica forgets a membership that is not durable when it crashes.
-                let raft = Some(running.raft()).filter(|it| it.durable() >= it.committed());
+                let raft = Some(running.raft()).filter(|raft| raft.durable() >= raft.committed());
                 raft.and_then(Raft::settled_membership) == Some(newest)
             }
             Some(None) => *member != id && self.seats[member].durable.look().membership() == newest,
@@ -185,7 +185,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the path that the error must contain. A lost snapshot is only missed in its directory. A received
     /// snapshot is installed at once, and has its name only then.
     fn known_as<'p>(&self, id: u64, path: &'p Path) -> &'p Path {
-        let is_gone = !self.seats[&id].disk.paths().iter().any(|it| it == path);
+        let is_gone = !self.seats[&id].disk.paths().iter().any(|existing| existing == path);
         match path.extension().and_then(OsStr::to_str) {
             Some("snapshot") if is_gone => path.parent().unwrap_or(path),
             Some("part") => Path::new("snapshot"),
@@ -228,7 +228,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// A late message of the old directory may have bound that one again. A replica that doesn't heal is then replaced once more.
     fn look_at_replacement(&mut self, new: u64) {
         let member = self.checks.members().member(ReplicaId(new));
-        match member.and_then(|it| it.directory_id) {
+        match member.and_then(|member| member.directory_id) {
             Some(bound_to) if bound_to == self.seats[&new].setup.bootstrap.directory_id => {
                 self.reach("a lost replica was replaced");
                 self.data_loss = None;
@@ -274,7 +274,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let others = self
             .running()
-            .filter(|it| *it != id && members.contains(it));
+            .filter(|other| *other != id && members.contains(other));
         let others: Vec<u64> = others.collect();
         (!others.is_empty()).then(|| self.random.pick(&others))
     }
@@ -284,7 +284,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 /// lead.
 pub(super) fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
     let member = |id: &u64| settled.member(ReplicaId(*id));
-    let is_bound = |id: &u64| member(id).is_some_and(|it| it.directory_id.is_some());
+    let is_bound = |id: &u64| member(id).is_some_and(|member| member.directory_id.is_some());
     let mut others = settled.voters().filter(|other| other.0 != id);
     settled.voters().count() >= VOTERS_MIN
         && others.any(|other| settled.may_lead(other))

@@ -19,12 +19,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Takes the leader from a group at rest while the others have commands. Only a snapshot may hide the outcome of one.
     pub(super) fn lose_the_leader(&mut self) -> Result<(), Violation> {
-        let can_be_spared = |leader: &u64| self.checks.are_enough(|it| it != *leader);
+        let can_be_spared = |leader: &u64| self.checks.are_enough(|other| other != *leader);
         let Some(leader) = self.leader().filter(can_be_spared) else {
             return Ok(());
         };
         let mut kinds = vec![Fault::Pause, Fault::Kill, Fault::Isolated];
-        kinds.retain(|it| self.faults.allows(*it));
+        kinds.retain(|fault| self.faults.allows(*fault));
         let mut survivors = self.members();
         survivors.retain(|id| *id != leader && !self.seats[id].setup.is_witness);
         if kinds.is_empty() || survivors.is_empty() {

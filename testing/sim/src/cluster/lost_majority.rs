@@ -20,7 +20,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let others = members.iter().copied().filter(|id| *id != survivor);
         let running = self.seats[&survivor].running.as_ref();
-        let voters = running.map_or(0, |it| it.membership().voters().count() as u64);
+        let voters = running.map_or(0, |replica| replica.membership().voters().count() as u64);
         let back_max = self.random.below(voters / 2 + 1) as usize;
         for (number, id) in others.enumerate() {
             self.end(id);
@@ -48,7 +48,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // A leader may not know that it was deposed by a replica that has crashed since.
         let is_newest = self
             .members_running()
-            .all(|it| it.progress().term <= progress.term);
+            .all(|replica| replica.progress().term <= progress.term);
         let is_full = !self.seats[&leader].setup.is_witness;
         let has_all = is_full && is_newest && progress.durable == progress.last;
         (has_all && self.can_be_spared(leader)).then_some(leader)

@@ -114,7 +114,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Takes over the addresses that the group has recorded, and closes connections to other ones. Returns the members.
     fn look_up_members(&mut self, from: u64) -> Vec<u64> {
-        let Some(running) = self.seats.get(&from).and_then(|it| it.running.as_ref()) else {
+        let Some(running) = self.seats.get(&from).and_then(|seat| seat.running.as_ref()) else {
             return Vec::new();
         };
         let members = &running.membership().members;
@@ -130,7 +130,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let connections = &mut self.network.connections;
             if connections
                 .get(&link)
-                .is_some_and(|it| *it != member.address)
+                .is_some_and(|existing| *existing != member.address)
             {
                 connections.remove(&link);
             }
@@ -146,7 +146,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let answers = |id: &u64| {
                 let is_cut = [(from, *id), (*id, from)]
                     .iter()
-                    .any(|it| self.cut.contains(it));
+                    .any(|link| self.cut.contains(link));
                 !is_cut && self.runs(*id)
             };
             match there.find(|(id, _)| answers(id)) {
@@ -161,7 +161,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// A replica that can't find another asks those that it finds where all are.
     fn ask_others(&mut self, from: u64, to: u64) {
         let others = self.look_up_members(from).into_iter();
-        let others: Vec<u64> = others.filter(|it| *it != from && *it != to).collect();
+        let others: Vec<u64> = others.filter(|other| *other != from && *other != to).collect();
         for other in others {
             if self.dial(from, other).is_some() {
                 self.tell_reports(from, other);
@@ -224,12 +224,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let raft = self.seats[id].running.as_ref()?.raft();
             let settled = raft.settled_membership()?;
             // The leader still completes a change: a learner may take the place of the only one that stays.
-            let is_complete = !settled.members.iter().any(|it| it.promote_when_caught_up);
+            let is_complete = !settled.members.iter().any(|member| member.promote_when_caught_up);
             (raft.durable() >= raft.committed() && is_complete).then_some(settled.version)
         };
         let mut versions = members.iter().map(version);
         let first = versions.next().flatten();
-        first.is_some() && versions.all(|it| it == first)
+        first.is_some() && versions.all(|version| version == first)
     }
 
     /// Stops replicas and starts them at other addresses. An operator lets the group record one move before the next: who is
@@ -243,7 +243,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !is_whole || !members.contains(&id) || self.misplaced().is_some() {
             return;
         }
-        let others: Vec<u64> = members.iter().copied().filter(|it| *it != id).collect();
+        let others: Vec<u64> = members.iter().copied().filter(|other| *other != id).collect();
         let moving = match self.random.below(3) {
             0 if !others.is_empty() => {
                 let other = self.random.pick(&others);
@@ -301,7 +301,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Starts the replicas that were accepted. Whoever got no clear answer asks again, as an operator would.
     pub(super) fn look_at_joins(&mut self) {
         let all = std::mem::take(&mut self.joins).into_iter();
-        let (ended, open): (Vec<_>, Vec<_>) = all.partition(|it| it.pending.is_ready());
+        let (ended, open): (Vec<_>, Vec<_>) = all.partition(|join| join.pending.is_ready());
         self.joins = open;
         for Joining { id, asked, pending } in ended {
             self.last_change = self.now;
@@ -327,12 +327,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Change::Add(newcomer) = self.joining(id) else {
             return false;
         };
-        members.and_then(|it| check_expected(it, &newcomer)) == Some(Ok(()))
+        members.and_then(|members| check_expected(members, &newcomer)) == Some(Ok(()))
     }
 
     fn ask_again(&mut self, id: u64) {
         let members = self.members();
-        let running: Vec<u64> = self.running().filter(|it| members.contains(it)).collect();
+        let running: Vec<u64> = self.running().filter(|other| members.contains(other)).collect();
         if self.data_loss.is_some() || running.is_empty() || !self.is_rough {
             // The operator gives up. A member that never starts is removed by hand.
             return self.at(MILLI, Due::Start(id));

@@ -31,7 +31,7 @@ fn start(disk: &SimDisk) -> Replica<Histogram> {
         .members([(1, "")])
         .storage(WalStorage::on(Arc::new(disk.clone()), "replica", options))
         .cluster(MemoryCluster::new().link(1))
-        .options(|it| it.snapshot_entries = 1000)
+        .options(|options| options.snapshot_entries = 1000)
         .start(Histogram::default)
         .expect("it starts after each power cut")
 }

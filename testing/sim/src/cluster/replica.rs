@@ -356,7 +356,7 @@ impl<M: RawStateMachine> Replica<M> {
         let installs = outputs
             .apply
             .iter()
-            .filter(|it| matches!(it, ApplyWork::Install(_)));
+            .filter(|work| matches!(work, ApplyWork::Install(_)));
         self.installs += installs.count() as u64;
         self.to_files.extend(outputs.files);
         self.to_apply.extend(outputs.apply);
@@ -388,7 +388,7 @@ impl<M: RawStateMachine> Replica<M> {
             self.late_reads.insert(read.to, read);
             return came;
         }
-        let is_in_log = |it: &Entry| raft.term_at(it.position.index) == Some(it.position.term);
+        let is_in_log = |entry: &Entry| raft.term_at(entry.position.index) == Some(entry.position.term);
         if raft.state() == State::Leader && !read.entries.iter().all(is_in_log) {
             came.noted = Some("a leader got entries that its log had dropped meanwhile");
         }
@@ -408,9 +408,9 @@ impl<M: RawStateMachine> Replica<M> {
                 continue;
             }
             let read = self.late_reads.remove(&fetch.to).expect("looked at above");
-            let is_replaced = |it: &Entry| {
-                let term = self.engine.raft().term_at(it.position.index);
-                term.is_some_and(|term| term != it.position.term)
+            let is_replaced = |entry: &Entry| {
+                let term = self.engine.raft().term_at(entry.position.index);
+                term.is_some_and(|term| term != entry.position.term)
             };
             if read.entries.iter().any(is_replaced) {
                 reached = Some(Fault::LateRead.name());
@@ -526,7 +526,7 @@ impl<M: RawStateMachine> Replica<M> {
         if let Some((base, mut snapshot)) = self.saving.take() {
             let saved = save(&*self.snapshots, &base, &mut snapshot);
             self.give(EngineInput::SnapshotSaved(
-                saved.map(|()| base).map_err(|it| it.to_string().into()),
+                saved.map(|()| base).map_err(|error| error.to_string().into()),
             ));
         }
     }
@@ -551,7 +551,7 @@ impl<M: RawStateMachine> Replica<M> {
     pub(super) fn end_in_the_middle(mut self, disk: &SimDisk, random: &mut Random) {
         disk.fail_after(random.below(6), Failure::Power);
         let parts = [Part::Log, Part::Applier, Part::Store, Part::Saver];
-        let busy: Vec<Part> = parts.into_iter().filter(|it| self.has_work(*it)).collect();
+        let busy: Vec<Part> = parts.into_iter().filter(|part| self.has_work(*part)).collect();
         if !busy.is_empty() {
             let nobody_hears_of_it = self.run(random.pick(&busy), Now::default(), random);
             drop(nobody_hears_of_it);

@@ -190,7 +190,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         change(&mut self.options);
         let report = self.run(failed.seed);
         let violation = report.violation;
-        if let Some(still) = violation.filter(|it| it.invariant == failed.invariant) {
+        if let Some(still) = violation.filter(|violation| violation.invariant == failed.invariant) {
             failed.what = still.what;
             failed.virtual_nanos = report.virtual_nanos;
             failed.options = self.options.clone();

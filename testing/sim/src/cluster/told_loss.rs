@@ -43,13 +43,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.start(first);
         let is_heard = |world: &Self| {
             let third = world.seats[&third].running.as_ref();
-            let heard = third.and_then(|it| it.progress().leader);
+            let heard = third.and_then(|replica| replica.progress().leader);
             heard == Some(ReplicaId(first)) && world.says_to_lead(first)
         };
         let is_led = self.step_until(is_heard)?;
         self.silence(first);
         let running = self.seats[&third].running.as_ref();
-        let has_all = running.is_none_or(|it| it.progress().last >= committed);
+        let has_all = running.is_none_or(|replica| replica.progress().last >= committed);
         if !is_led || has_all {
             return Ok(());
         }

@@ -19,8 +19,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         let running = self.seats[&leader].running.as_ref();
-        let members = running.map(|it| it.membership());
-        let joint = members.filter(|it| it.is_joint() && it.version > self.endangered_change);
+        let members = running.map(|replica| replica.membership());
+        let joint = members.filter(|membership| membership.is_joint() && membership.version > self.endangered_change);
         let Some(version) = joint.map(|joint| joint.version) else {
             return;
         };
@@ -33,8 +33,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Parts the group, if the change is still under way.
     pub(super) fn tear_change(&mut self, leader: u64) {
         let running = self.seats[&leader].running.as_ref();
-        let raft = running.map(|it| it.raft());
-        let Some(raft) = raft.filter(|it| self.is_rough && it.settled_membership().is_none())
+        let raft = running.map(|replica| replica.raft());
+        let Some(raft) = raft.filter(|raft| self.is_rough && raft.settled_membership().is_none())
         else {
             return;
         };
@@ -52,7 +52,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Counts a partition in which the other side has committed something.
     pub(super) fn end_of_tear(&mut self, leader: u64, committed: u64) {
         let running = self.seats[&leader].running.as_ref();
-        let ours = running.map_or(committed, |it| it.raft().committed());
+        let ours = running.map_or(committed, |replica| replica.raft().committed());
         if ours == committed && self.checks.committed() > committed {
             self.reach("the other side committed during a change of members");
         }
@@ -61,22 +61,22 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
 /// Draws the replicas on the leader's side.
 fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u64> {
-    let votes = |it: &Member| it.role == Some(Role::Voter);
-    let will_vote = |it: &Member| it.next_role == Some(Role::Voter);
+    let votes = |member: &Member| member.role == Some(Role::Voter);
+    let will_vote = |member: &Member| member.next_role == Some(Role::Voter);
     let is_old_half = random.chance(500);
-    let belongs = |it: &&Member| {
+    let belongs = |member: &&Member| {
         if is_old_half {
-            votes(it)
+            votes(member)
         } else {
-            will_vote(it)
+            will_vote(member)
         }
     };
-    let others = members.members.iter().filter(|it| it.id.0 != leader);
+    let others = members.members.iter().filter(|member| member.id.0 != leader);
     let mut others: Vec<&Member> = others.filter(belongs).collect();
     // The voters that only this half has come first, so that the other side keeps a majority of its half.
-    others.sort_by_key(|it| votes(it) && will_vote(it));
+    others.sort_by_key(|member| votes(member) && will_vote(member));
     let majority = others.len().div_ceil(2);
     let count = random.pick(&[0, majority]);
-    let others = others.into_iter().take(count).map(|it| it.id.0);
+    let others = others.into_iter().take(count).map(|member| member.id.0);
     others.chain([leader]).collect()
 }

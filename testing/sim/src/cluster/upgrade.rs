@@ -147,7 +147,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.holdout = None;
         self.pass(10 * self.election_nanos())?;
         self.settle()?;
-        let versions = self.members_running().filter_map(|it| it.cluster_version());
+        let versions = self.members_running().filter_map(|replica| replica.cluster_version());
         if let Some(version) = versions.min().filter(|version| *version < NEW) {
             let text = format!("all members are upgraded, but the version is still {version}");
             self.violate("the upgrade completes", text);
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn rolling_upgrade_survives_faults() {
-        let mut simulation = Simulation::new(Histogram::default, |it| vec![it.below(200) as u8]);
+        let mut simulation = Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
         simulation.options.upgrade = true;
         let mut coverage = Coverage::default();
         for seed in 1..=12 {

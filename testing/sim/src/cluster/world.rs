@@ -204,7 +204,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let environment = Environment::draw(&mut Random::new(seed ^ ENVIRONMENT_SEED));
         let mut faults = options.faults.some(&mut Random::new(!seed));
         if environment.is_symmetric {
-            faults.0.retain(|it| *it == Fault::AllLosePower);
+            faults.0.retain(|fault| *fault == Fault::AllLosePower);
         }
         let mut world = Self {
             cluster: cluster_id("simulated", &initial_members),

@@ -80,7 +80,7 @@ fn processor_time(process: &Child) -> Duration {
     // The name of the program comes before this, in parentheses, and may have spaces.
     let (_, fields) = stat.rsplit_once(')').expect("it has a name");
     let ticks = fields.split_whitespace().skip(11).take(2);
-    let ticks: u32 = ticks.map(|it| it.parse::<u32>().expect("a number")).sum();
+    let ticks: u32 = ticks.map(|field| field.parse::<u32>().expect("a number")).sum();
     TICK * ticks
 }
 

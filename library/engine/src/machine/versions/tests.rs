@@ -58,7 +58,7 @@ impl Log {
     /// Runs the replicas `(id, binary version)` until they have nothing to report. Returns the
     /// cluster version and the blockers.
     fn run(&mut self, replicas: &[(u64, u32)]) -> (u32, Vec<u64>) {
-        while let Some(report) = replicas.iter().find_map(|it| self.report(it.0, it.1)) {
+        while let Some(report) = replicas.iter().find_map(|replica| self.report(replica.0, replica.1)) {
             assert!(self.last < 100, "the reports do not end");
             self.command(VersionCommand::Report(report));
         }

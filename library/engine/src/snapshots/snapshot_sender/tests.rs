@@ -57,7 +57,7 @@ impl Leader {
             needs_snapshot: self.needs,
         };
         let all = self.sender.run(self.now, ELECTION, [follower].into_iter());
-        let wanted = self.wanted.as_ref().and_then(|it| it.try_recv().ok());
+        let wanted = self.wanted.as_ref().and_then(|offsets| offsets.try_recv().ok());
         if let Some(offset) = wanted {
             self.reads += 1;
             let (begin, end) = (offset as usize, offset as usize + 4);

@@ -178,7 +178,7 @@ impl Open {
         if laggards.is_empty() {
             return Some(Ok(members.clone()));
         }
-        let will_vote = |it: &Member| it.promote_when_caught_up;
+        let will_vote = |member: &Member| member.promote_when_caught_up;
         laggards.retain(|id| !members.member(*id).is_some_and(will_vote));
         if !laggards.is_empty() {
             return Some(Err(MembersError::Undone { members: laggards }));

@@ -153,7 +153,7 @@ async fn watch_at(
     let answers = WatchClient::new(client.channel()).watch(requests).await?;
     let mut answers = answers.into_inner();
     // Changes are told from the first answer on. So a read after it misses none.
-    let begun = answers.message().await?.and_then(|it| it.header);
+    let begun = answers.message().await?.and_then(|response| response.header);
     let begun = begun.map_or(0, |header| header.revision);
     let found = client.get(key, PATIENCE).await?;
     let mut values = vec![found.map_or_else(|| gone(begun), value)];

@@ -104,7 +104,7 @@ fn show_processes(stage: &Stage, frame: &mut Frame) {
     // A member that was removed has ended.
     frame
         .replicas
-        .retain(|it| it.part != Part::None || it.condition != Condition::Down);
+        .retain(|replica| replica.part != Part::None || replica.condition != Condition::Down);
 }
 
 fn seat(name: &str) -> Option<usize> {

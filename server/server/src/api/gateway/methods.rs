@@ -103,11 +103,11 @@ pub fn all() -> impl Iterator<Item = MethodDescriptor> {
 /// If this version doesn't have the method.
 pub fn find(path: &str) -> Option<Result<MethodDescriptor, Status>> {
     let (service, method) = METHODS.iter().find_map(|(service, methods)| {
-        let found = methods.iter().find(|(it, _)| *it == path);
+        let found = methods.iter().find(|(candidate, _)| *candidate == path);
         found.map(|(_, method)| (service, method))
     })?;
     let described = SCHEMA.get_service_by_name(service);
-    let found = described.and_then(|it| it.methods().find(|it| it.name() == *method));
+    let found = described.and_then(|descriptor| descriptor.methods().find(|rpc| rpc.name() == *method));
     let missing = || Status::unimplemented(format!("{service}.{method} is not built yet"));
     Some(found.ok_or_else(missing))
 }

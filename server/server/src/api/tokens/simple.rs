@@ -85,7 +85,7 @@ impl Simple {
     /// Notes the use of a token that was used here not long ago. Returns `None` for any other one.
     fn use_again(&self, token: &str) -> Option<Used> {
         let mut all = self.used();
-        let used = all.get_mut(token).filter(|it| self.is_recent(it))?;
+        let used = all.get_mut(token).filter(|used| self.is_recent(used))?;
         used.last = Instant::now();
         Some(used.clone())
     }
@@ -109,7 +109,7 @@ impl Simple {
             last: Instant::now(),
         };
         let mut all = self.used();
-        all.retain(|_, it| self.is_recent(it));
+        all.retain(|_, used| self.is_recent(used));
         all.insert(token.to_owned(), used);
         Some(claims)
     }

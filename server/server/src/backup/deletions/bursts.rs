@@ -54,7 +54,7 @@ impl Burst {
 
     /// Returns the prefix up to its last slash.
     fn directory(&self) -> Vec<u8> {
-        let slash = self.prefix.iter().rposition(|it| *it == b'/');
+        let slash = self.prefix.iter().rposition(|byte| *byte == b'/');
         self.prefix[..slash.unwrap_or(0)].to_vec()
     }
 
@@ -99,8 +99,8 @@ impl Bursts {
     /// Adds the next command.
     pub fn add(&mut self, command: Burst) {
         let now = command.first;
-        if self.swept.is_none_or(|it| it + PAUSE < now) {
-            self.close_where(|it| it.has_ended_at(now));
+        if self.swept.is_none_or(|swept| swept + PAUSE < now) {
+            self.close_where(|burst| burst.has_ended_at(now));
             self.swept = Some(now);
         }
         if command.keys >= LARGE {
@@ -118,17 +118,17 @@ impl Bursts {
         for burst in std::mem::take(&mut self.scattered).into_values() {
             self.rank(burst);
         }
-        self.largest.sort_by_key(|it| it.revision_before);
+        self.largest.sort_by_key(|burst| burst.revision_before);
         self.largest
     }
 
     fn close_where(&mut self, has_ended: impl Fn(&Burst) -> bool) {
         let all = std::mem::take(&mut self.by_directory).into_iter();
-        let (ended, open): (BTreeMap<_, _>, _) = all.partition(|(_, it)| has_ended(it));
+        let (ended, open): (BTreeMap<_, _>, _) = all.partition(|(_, burst)| has_ended(burst));
         self.by_directory = open;
         let mut ended = Vec::from_iter(ended.into_values());
-        ended.sort_by_key(|it| it.revision_before);
-        ended.into_iter().for_each(|it| self.close(it));
+        ended.sort_by_key(|burst| burst.revision_before);
+        ended.into_iter().for_each(|burst| self.close(burst));
     }
 
     fn close(&mut self, burst: Burst) {
@@ -143,7 +143,7 @@ impl Bursts {
     fn rank(&mut self, burst: Burst) {
         self.largest.push(burst);
         self.largest
-            .sort_by_key(|it| Reverse((it.keys, it.revision_before)));
+            .sort_by_key(|burst| Reverse((burst.keys, burst.revision_before)));
         self.largest.truncate(KEPT_MAX);
     }
 }
@@ -160,11 +160,11 @@ mod tests {
             let time = SystemTime::UNIX_EPOCH + Duration::from_millis(revision * millis);
             bursts.add(Burst::new(Cause::Request, &[key], time, revision).unwrap());
         }
-        let summary = |it: Burst| {
+        let summary = |burst: Burst| {
             (
-                it.keys,
-                String::from_utf8(it.prefix).unwrap(),
-                it.revision_before,
+                burst.keys,
+                String::from_utf8(burst.prefix).unwrap(),
+                burst.revision_before,
             )
         };
         bursts.finish().into_iter().map(summary).collect()

@@ -39,7 +39,7 @@ impl<'a> Entries<'a> {
         let root = value.try_get_u64_le().map_err(|_| wrong())?;
         let _sequence = value.try_get_u64_le().map_err(|_| wrong())?;
         let page = match root {
-            0 => Page::new(value).filter(|it| it.is_leaf).ok_or_else(wrong)?,
+            0 => Page::new(value).filter(|page| page.is_leaf).ok_or_else(wrong)?,
             root => pages.page(root)?,
         };
         Ok(Self::below(pages, page))

@@ -67,9 +67,9 @@ impl Pages {
         // The place of the second one is the size of a page, which only the first one tells, if it is sound.
         for size in PAGE_SIZES {
             let second = Meta::read(&file, size)?;
-            found.extend(second.filter(|it| it.page_bytes == size));
+            found.extend(second.filter(|meta| meta.page_bytes == size));
         }
-        let newest = found.into_iter().max_by_key(|it| it.transaction);
+        let newest = found.into_iter().max_by_key(|meta| meta.transaction);
         let meta = newest.ok_or_else(|| damaged("neither of its first two pages is sound"))?;
         if !PAGE_SIZES.contains(&meta.page_bytes) {
             return Err(damaged("the size of its pages is impossible"));

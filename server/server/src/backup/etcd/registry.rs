@@ -80,8 +80,8 @@ pub fn decode(entries: impl Fn(&str) -> io::Result<Vec<Entry>>) -> io::Result<Re
 
 fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
     let stored = StoredLease::decode(entry.value).ok();
-    let is_sound = |it: &StoredLease| {
-        it.id.to_be_bytes() == entry.key[..] && it.id != 0 && (1..=TTL_MAX).contains(&it.ttl)
+    let is_sound = |lease: &StoredLease| {
+        lease.id.to_be_bytes() == entry.key[..] && lease.id != 0 && (1..=TTL_MAX).contains(&lease.ttl)
     };
     let StoredLease { id, ttl } = stored
         .filter(is_sound)
@@ -92,7 +92,7 @@ fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
 
 fn user(entry: Entry) -> io::Result<User> {
     let stored = StoredUser::decode(entry.value).ok();
-    let stored = stored.filter(|it| it.name.as_bytes() == entry.key);
+    let stored = stored.filter(|user| user.name.as_bytes() == entry.key);
     let mut stored = stored.ok_or_else(|| damaged("one of its users is wrong"))?;
     stored.roles.sort_unstable();
     Ok(User {
@@ -100,13 +100,13 @@ fn user(entry: Entry) -> io::Result<User> {
         password_hash: stored.password_hash,
         roles: stored.roles,
         since: 0,
-        no_password: stored.options.is_some_and(|it| it.no_password),
+        no_password: stored.options.is_some_and(|options| options.no_password),
     })
 }
 
 fn role(entry: Entry) -> io::Result<Role> {
     let stored = StoredRole::decode(entry.value).ok();
-    let stored = stored.filter(|it| it.name.as_bytes() == entry.key);
+    let stored = stored.filter(|role| role.name.as_bytes() == entry.key);
     let mut stored = stored.ok_or_else(|| damaged("one of its roles is wrong"))?;
     stored.permissions.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(Role {

@@ -96,8 +96,8 @@ impl Snapshot {
 
     fn meta(&self, name: &str) -> io::Result<Option<Bytes>> {
         let mut entries = self.entries(META)?;
-        let entry = entries.find(|it| it.as_ref().map_or(true, |it| it.key == name.as_bytes()));
-        Ok(entry.transpose()?.map(|it| it.value))
+        let entry = entries.find(|result| result.as_ref().map_or(true, |found| found.key == name.as_bytes()));
+        Ok(entry.transpose()?.map(|found| found.value))
     }
 
     fn check_version(&self) -> io::Result<()> {

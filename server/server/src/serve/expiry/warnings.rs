@@ -26,8 +26,8 @@ impl Warnings {
         now: OffsetDateTime,
     ) -> Option<String> {
         let file = source.file.as_ref()?.display();
-        let soon = expiries.iter().filter(|it| it.at - now <= NOTICE);
-        let first = soon.clone().min_by_key(|it| it.at)?;
+        let soon = expiries.iter().filter(|expiry| expiry.at - now <= NOTICE);
+        let first = soon.clone().min_by_key(|expiry| expiry.at)?;
         let is_recent = |(named, at): &(Expiry, OffsetDateTime)| {
             named == first && (now - *at).abs() < REPEAT && (first.at < *at) == (first.at < now)
         };

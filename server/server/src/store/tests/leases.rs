@@ -77,7 +77,7 @@ fn a_lease_ends_when_the_leader_has_not_heard_of_it() {
     // Nobody can keep it alive while its end is proposed. That is refused once.
     for _ in 0..2 {
         let ended = reader.take_ended_leases(28 * SECOND, 9);
-        assert_eq!(ended.iter().map(|it| it.id).collect::<Vec<_>>(), [7]);
+        assert_eq!(ended.iter().map(|lease| lease.id).collect::<Vec<_>>(), [7]);
         assert_eq!(reader.next_lease_end(), None);
         assert!(ask(&driven.store, (2, 28), 7, true).is_ending);
         reader.lease_goes_on(7);

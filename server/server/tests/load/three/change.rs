@@ -36,7 +36,7 @@ impl Change {
             Self::Add(peer) => {
                 client.add_member(peer).await?;
                 let member = client.member_at(peer).await?;
-                Ok(member.is_some_and(|it| !it.is_learner && !it.name.is_empty()))
+                Ok(member.is_some_and(|member| !member.is_learner && !member.name.is_empty()))
             }
             Self::Remove(id) => client.remove_member(*id).await.map(|()| true),
             Self::MoveLeader(id) => client.move_leader(*id).await.map(|()| true),

@@ -28,7 +28,7 @@ impl TraceService for Collector {
         let mut spans = self.0.lock().expect("no panic");
         for sent in request.into_inner().resource_spans {
             let sender = sent.resource.unwrap_or_default().attributes;
-            for mut span in sent.scope_spans.into_iter().flat_map(|it| it.spans) {
+            for mut span in sent.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                 span.attributes.extend(sender.clone());
                 spans.push(span);
             }
@@ -61,7 +61,7 @@ impl Collector {
             let mut spans = self.spans();
             spans.retain(|span| span.trace_id == trace.to_be_bytes());
             if let Some(call) = spans.pop_if(|span| span.name.contains('/')) {
-                assert!(spans.iter().all(|it| it.parent_span_id == call.span_id));
+                assert!(spans.iter().all(|child| child.parent_span_id == call.span_id));
                 return (call, spans);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -71,7 +71,7 @@ impl Collector {
 
 /// Returns an attribute as text.
 pub fn attribute(span: &Span, key: &str) -> Option<String> {
-    let KeyValue { value, .. } = span.attributes.iter().find(|it| it.key == key)?;
+    let KeyValue { value, .. } = span.attributes.iter().find(|attribute| attribute.key == key)?;
     match value.clone()?.value? {
         Value::StringValue(text) => Some(text),
         Value::BoolValue(is_set) => Some(is_set.to_string()),

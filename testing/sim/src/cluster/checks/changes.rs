@@ -130,11 +130,11 @@ fn check_directories(
     now: &Membership,
 ) -> Result<(), Violation> {
     let has_another = |old: &&Member| {
-        let new = now.member(old.id).and_then(|it| it.directory_id);
+        let new = now.member(old.id).and_then(|member| member.directory_id);
         old.directory_id.is_some() && new.is_some() && new != old.directory_id
     };
     let mut renewed = before.members.iter().filter(has_another);
-    let voter = renewed.find(|it| is_voter(before, it.id) || is_voter(now, it.id));
+    let voter = renewed.find(|member| is_voter(before, member.id) || is_voter(now, member.id));
     // A replica may write several memberships before it is known that the first of them is committed.
     let is_next = now.version == before.version + 1;
     ensure(
@@ -146,7 +146,7 @@ fn check_directories(
 
 fn check_addresses(position: Position, membership: &Membership) -> Result<(), Violation> {
     let members = membership.members.iter();
-    let addresses: BTreeSet<&String> = members.map(|it| &it.address).collect();
+    let addresses: BTreeSet<&String> = members.map(|member| &member.address).collect();
     let are_apart = addresses.len() == membership.members.len();
     ensure(are_apart, "addresses", || {
         format!("{position} has two members at one address: {membership:?}")

@@ -18,9 +18,9 @@ pub(super) fn check(
     committed: Position,
 ) -> Result<(), Violation> {
     // A disk that was lost counts as one that has the entry. No code can prevent such a loss.
-    let holds = |it: &Known| it.is_lost || it.durable.look().holds(committed);
+    let holds = |replica: &Known| replica.is_lost || replica.durable.look().holds(committed);
     let holds = |id| replicas.get(&id).is_none_or(holds);
-    let is_held = members.iter().any(|it| has_quorum(it, holds));
+    let is_held = members.iter().any(|membership| has_quorum(membership, holds));
     ensure(is_held, "durability", || {
         let holders: Vec<_> = replicas.keys().filter(|id| holds(**id)).collect();
         format!("{committed} counts as committed, but only {holders:?} hold it, in {members:?}")
@@ -40,14 +40,14 @@ fn is_electable(replicas: &Replicas, id: ReplicaId) -> bool {
     // A membership means the data directories that it names. If it names none, it means the first one of that id.
     let is_meant = |id| {
         let known: Option<&Known> = replicas.get(&id);
-        match members.member(id).and_then(|it| it.directory_id) {
-            Some(bound_to) => known.is_some_and(|it| it.directory_id == bound_to),
-            None => known.is_none_or(|it| !it.is_successor),
+        match members.member(id).and_then(|member| member.directory_id) {
+            Some(bound_to) => known.is_some_and(|replica| replica.directory_id == bound_to),
+            None => known.is_none_or(|replica| !replica.is_successor),
         }
     };
     let grants = |id| {
         let voter: Option<&Known> = replicas.get(&id).filter(|_| is_meant(id));
-        voter.is_some_and(|it| !it.is_lost && last >= it.durable.look().last())
+        voter.is_some_and(|replica| !replica.is_lost && last >= replica.durable.look().last())
     };
     is_voter(&members, id) && is_meant(id) && has_quorum(&members, grants)
 }

@@ -11,24 +11,24 @@ impl Checks {
     pub(in crate::cluster) fn are_enough(&self, is_well: impl Fn(u64) -> bool) -> bool {
         let is_well = |id: ReplicaId| is_well(id.0) && self.replicas.contains_key(&id);
         let mut memberships = self.memberships().into_iter();
-        memberships.all(|it| has_quorum(&it, is_well) && self.has_successor(&it, is_well))
+        memberships.all(|membership| has_quorum(&membership, is_well) && self.has_successor(&membership, is_well))
     }
 
     fn has_successor(&self, members: &Membership, is_well: impl Fn(ReplicaId) -> bool) -> bool {
         let last = self.committed.newest();
         let well = || self.replicas.iter().filter(|(id, _)| is_well(**id));
         let mut could_lead = well().filter(|(id, _)| members.may_lead(**id));
-        could_lead.any(|(_, it)| {
-            it.durable.look().holds(last) || well().any(|(_, other)| other.supplies(it, last))
+        could_lead.any(|(_, replica)| {
+            replica.durable.look().holds(last) || well().any(|(_, other)| other.supplies(replica, last))
         })
     }
 
     /// Returns the memberships that may be in force: the committed one, and newer ones in any log.
     pub(in crate::cluster) fn memberships(&self) -> Vec<Membership> {
         let committed = self.changes.newest();
-        let logs = self.replicas.values().flat_map(|it| {
-            let durable = it.durable.look().membership().clone();
-            [durable, it.logical.membership().clone()]
+        let logs = self.replicas.values().flat_map(|replica| {
+            let durable = replica.durable.look().membership().clone();
+            [durable, replica.logical.membership().clone()]
         });
         let newer = logs.filter(|membership| membership.version > committed.version);
         let all = newer.chain([committed.clone()]);
@@ -52,9 +52,9 @@ fn promoted(membership: Membership) -> Vec<Membership> {
     let waiting: Vec<ReplicaId> = waiting.map(|member| member.id).collect();
     let mut all = vec![membership];
     for id in waiting {
-        let promoted = |it: &Membership| {
-            let stable = it.leave_joint();
-            Some(stable.changed(&it.promotion(id)).ok()?.leave_joint())
+        let promoted = |membership: &Membership| {
+            let stable = membership.leave_joint();
+            Some(stable.changed(&membership.promotion(id)).ok()?.leave_joint())
         };
         let mut others = all.iter().filter_map(promoted).collect();
         all.append(&mut others);

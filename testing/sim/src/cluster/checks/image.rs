@@ -43,7 +43,7 @@ impl Image {
             term
         };
         let changes = restored.memberships.iter();
-        let changes = changes.filter_map(|it| Some((it.position.index, it.membership()?)));
+        let changes = changes.filter_map(|entry| Some((entry.position.index, entry.membership()?)));
         Self {
             hard: restored.hard_state,
             base: base.clone(),
@@ -64,7 +64,7 @@ impl Image {
             self.terms.push_back(entry.position.term);
             let membership = entry.membership();
             self.changes
-                .extend(membership.map(|it| (entry.position.index, it)));
+                .extend(membership.map(|membership| (entry.position.index, membership)));
         }
     }
 
@@ -120,7 +120,7 @@ impl Image {
     /// Whether this entry is in the snapshot before the log, as far as the snapshot tells.
     fn covers(&self, position: Position) -> bool {
         let terms = &self.base.terms;
-        let first_of_term = terms.iter().rfind(|it| it.index <= position.index);
+        let first_of_term = terms.iter().rfind(|first| first.index <= position.index);
         first_of_term.is_none_or(|first| first.term == position.term)
     }
 

@@ -49,8 +49,8 @@ impl Leading {
     /// Notes that a replica has another data directory. Its starts have numbers of their own.
     pub(super) fn renewed(&mut self, id: ReplicaId) {
         self.starts.retain(|(_, of), _| *of != id);
-        let peers = self.reigns.values_mut().flat_map(|it| &mut it.peers);
-        peers.filter(|it| it.id == id).for_each(|it| it.matched = 0);
+        let peers = self.reigns.values_mut().flat_map(|leadership| &mut leadership.peers);
+        peers.filter(|peer| peer.id == id).for_each(|peer| peer.matched = 0);
     }
 
     /// Notes a message that arrives. A replica remembers the starts only of those that it knows as members.
@@ -134,7 +134,7 @@ impl Reign {
             true => raft.durable() >= index,
             false => self
                 .peer(id)
-                .is_some_and(|it| (index..=last).contains(&it.matched)),
+                .is_some_and(|peer| (index..=last).contains(&peer.matched)),
         };
         let is_open =
             |index: u64| index > raft.committed() && raft.term_at(index) == Some(raft.term());

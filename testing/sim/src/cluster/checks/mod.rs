@@ -138,13 +138,13 @@ impl Checks {
     pub(super) fn is_lost(&self, id: u64) -> bool {
         self.replicas
             .get(&ReplicaId(id))
-            .is_some_and(|it| it.is_lost)
+            .is_some_and(|replica| replica.is_lost)
     }
 
     /// Notes that the group counts on a replica's former data directory no more, but on this one.
     pub(super) fn renewed(&mut self, id: u64, directory_id: u64) {
         let known = self.replicas.get_mut(&ReplicaId(id));
-        if let Some(known) = known.filter(|it| it.directory_id != directory_id) {
+        if let Some(known) = known.filter(|replica| replica.directory_id != directory_id) {
             (known.directory_id, known.is_lost) = (directory_id, false);
             known.is_successor = true;
             self.leading.renewed(ReplicaId(id));
@@ -165,10 +165,10 @@ impl Checks {
     /// Notes that a message arrives.
     pub(super) fn arrives(&mut self, now: u64, message: &Message) {
         let sender = self.replicas.get(&message.from);
-        if sender.is_some_and(|it| it.directory_id == message.from_directory_id) {
+        if sender.is_some_and(|replica| replica.directory_id == message.from_directory_id) {
             let recipient = self.replicas.get(&message.to);
-            let members = recipient.map(|it| it.logical.membership());
-            let is_known = members.is_some_and(|it| it.member(message.from).is_some());
+            let members = recipient.map(|replica| replica.logical.membership());
+            let is_known = members.is_some_and(|membership| membership.member(message.from).is_some());
             self.leading.heard(now, message, is_known);
             self.situations.arrives(message);
         }

@@ -24,5 +24,5 @@ pub(in crate::cluster) fn has_quorum(
 pub(super) fn is_voter(membership: &Membership, id: ReplicaId) -> bool {
     let mut members = membership.members.iter();
     let voter = Some(Role::Voter);
-    members.any(|it| it.id == id && (it.role == voter || it.next_role == voter))
+    members.any(|member| member.id == id && (member.role == voter || member.next_role == voter))
 }

@@ -76,7 +76,7 @@ impl Kept {
 
     fn changed_entry(&self, found: &[Entry]) -> Option<String> {
         let written = |entry: &Entry| self.entries.get(&entry.position);
-        let mut pairs = found.iter().filter_map(|it| Some((it, written(it)?)));
+        let mut pairs = found.iter().filter_map(|entry| Some((entry, written(entry)?)));
         let (found, written) = pairs.find(|(found, written)| found != written)?;
         Some(format!("the start finds {found:?}, written as {written:?}"))
     }

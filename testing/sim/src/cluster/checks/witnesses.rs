@@ -11,16 +11,16 @@ impl Checks {
         let witness = &self.replicas[&step.id];
         let base = step.write.and_then(|write| write.base.as_ref());
         // A witness that lacks the entry drops nothing: its log begins there because it was behind.
-        let base = base.filter(|it| witness.logical.holds(it.position));
+        let base = base.filter(|base| witness.logical.holds(base.position));
         let Some(base) = base.filter(|_| witness.is_witness) else {
             return Ok(());
         };
         let position = base.position;
-        let full = self.replicas.values().filter(|it| !it.is_witness);
-        let holds = |it: &&Known| it.is_lost || it.durable.look().holds(position);
+        let full = self.replicas.values().filter(|replica| !replica.is_witness);
+        let holds = |replica: &&Known| replica.is_lost || replica.durable.look().holds(position);
         let holders = full.filter(holds).count();
         let all = self.replicas.values();
-        let needed = all.map(|it| enough(it.durable.look().membership()));
+        let needed = all.map(|replica| enough(replica.durable.look().membership()));
         let needed = needed.filter(|count| *count > 0).min().unwrap_or(0);
         ensure(holders >= needed, "witnesses keep what others lack", || {
             let id = step.id;
@@ -33,8 +33,8 @@ impl Checks {
 fn enough(membership: &Membership) -> usize {
     let count = |role: fn(&Member) -> Option<Role>| {
         let members = membership.members.iter();
-        let voters = members.filter(|it| role(it) == Some(Role::Voter));
-        let full = voters.clone().filter(|it| !it.witness).count();
+        let voters = members.filter(|member| role(member) == Some(Role::Voter));
+        let full = voters.clone().filter(|member| !member.witness).count();
         voters.count().div_ceil(2).min(full)
     };
     count(|member| member.role).min(count(|member| member.next_role))
