@@ -1,15 +1,15 @@
-//! The code on the pages is a copy of code that is compiled and run.
+//! Checks that code samples match code that is compiled and run.
 
 use crate::repository::{pages, read, sources};
 
 #[test]
-fn both_readmes_show_the_counter_exactly() {
+fn readmes_contain_the_counter_example() {
     let counter = read("library/examples/counter.rs");
     for readme in ["README.md", "README.zh-CN.md"] {
         let shown = read(readme);
         assert!(
             shown.contains(&format!("```rust\n{counter}```")),
-            "{readme} shows another program"
+            "{readme} does not match counter.rs"
         );
     }
 }
@@ -17,7 +17,7 @@ fn both_readmes_show_the_counter_exactly() {
 #[test]
 fn readme_program_has_at_most_25_lines() {
     let lines = read("library/examples/counter.rs").lines().count();
-    assert!(lines <= 25, "it has {lines} lines");
+    assert!(lines <= 25, "counter.rs has {lines} lines");
 }
 
 #[test]
@@ -52,8 +52,9 @@ fn without_indentation(code: &str) -> String {
 }
 
 #[test]
-fn all_code_on_the_pages_is_of_an_example() {
+fn code_samples_come_from_examples_or_doctests() {
     let mut count = 0;
+    let mut unmatched = Vec::new();
     for (language, extension) in [("rust", "rs"), ("python", "py"), ("go", "go")] {
         let mut examples = sources(&["library/examples", "server/compat/uses"], extension);
         if language == "rust" {
@@ -62,17 +63,27 @@ fn all_code_on_the_pages_is_of_an_example() {
         let examples = without_indentation(&examples);
         for path in pages() {
             for code in code_blocks(&read(&path), language) {
-                let is_run = examples.contains(&without_indentation(code));
-                assert!(is_run, "{path} has code from no example or doctest: {code}");
+                // `links.rs` checks the targets of `{{#include}}` directives.
+                if code.contains("{{#include ") {
+                    continue;
+                }
+                if !examples.contains(&without_indentation(code)) {
+                    unmatched.push(format!("{path}:\n{code}"));
+                }
                 count += 1;
             }
         }
     }
-    assert!(count > 30, "only {count} blocks were found");
+    assert!(count > 30, "found only {count} code samples");
+    assert!(
+        unmatched.is_empty(),
+        "samples not found in any example or doctest:\n{}",
+        unmatched.join("\n")
+    );
 }
 
 #[test]
-fn the_page_of_the_wire_says_what_the_code_does() {
+fn wire_format_document_matches_the_codec() {
     let page = read("library/net/FORMAT.md");
     let sources = [
         "library/core/src/message.rs",
@@ -82,16 +93,16 @@ fn the_page_of_the_wire_says_what_the_code_does() {
     for path in sources {
         let code = read(path);
         let code = code
-            .split("// These types are only in records.")
+            .split("// These types appear only in the flight recorder.")
             .next()
-            .expect("a first part");
+            .expect("split should yield at least one part");
         let structs = code.split("\ncodec_struct! {\n").skip(1);
         let enums = code.split("\ncodec_enum! {\n").skip(1);
         let layouts: Vec<&str> = structs.chain(enums).collect();
         assert!(!layouts.is_empty(), "{path}");
         for layout in layouts {
-            let lines = layout.split("\n}\n").next().expect("it ends");
-            assert!(page.contains(lines), "the page lacks {lines}");
+            let lines = layout.split("\n}\n").next().unwrap_or(layout);
+            assert!(page.contains(lines), "FORMAT.md is missing {lines}");
         }
     }
 }

@@ -1,15 +1,15 @@
-//! Each page can be reached, and each link leads somewhere.
+//! Checks the table of contents, relative links and `{{#include}}` directives.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::repository::{pages, read, root};
 
-/// The book lists each page once.
 #[test]
-fn the_book_has_all_pages() {
+fn summary_lists_every_document_once() {
     let summary = read("docs/SUMMARY.md");
     for path in pages() {
-        let Some(page) = path.strip_prefix("docs/").filter(|it| *it != "SUMMARY.md") else {
+        let page = path.strip_prefix("docs/");
+        let Some(page) = page.filter(|page| *page != "SUMMARY.md") else {
             continue;
         };
         let count = summary.matches(&format!("]({page})")).count();
@@ -18,25 +18,63 @@ fn the_book_has_all_pages() {
 }
 
 #[test]
-fn links_on_the_pages_lead_somewhere() {
+fn relative_links_resolve() {
+    let mut broken = Vec::new();
     for path in pages() {
         let page = read(&path);
         let links = page.split("](").skip(1);
         let links = links.filter_map(|link| link.split(')').next());
         for link in links.filter(|link| !link.contains("://")) {
-            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = match file {
-                "" => root().join(&path),
-                file => root().join(&path).with_file_name("").join(file),
-            };
-            assert!(target.exists(), "{path} links to {link}");
-            let is_there = heading.is_empty() || has_heading(&target, heading);
-            assert!(is_there, "{path} links to {link}");
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = resolve(&path, file);
+            if !target.exists() || !(anchor.is_empty() || has_heading(&target, anchor)) {
+                broken.push(format!("{path}: {link}"));
+            }
         }
+    }
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+/// mdBook renders an empty block for a missing anchor instead of failing the build.
+#[test]
+fn included_files_and_anchors_exist() {
+    let mut broken = Vec::new();
+    for path in pages() {
+        let page = read(&path);
+        let includes = page.split("{{#include ").skip(1);
+        for include in includes.filter_map(|rest| rest.split("}}").next()) {
+            let include = include.trim();
+            let (file, anchor) = include.split_once(':').unwrap_or((include, ""));
+            let target = resolve(&path, file);
+            let is_named = anchor.starts_with(char::is_alphabetic);
+            if !target.is_file() || (is_named && !has_include_anchor(&target, anchor)) {
+                broken.push(format!("{path}: {include}"));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "broken includes: {broken:#?}");
+}
+
+/// Resolves `file` relative to the document `page`. An empty `file` refers to `page` itself.
+fn resolve(page: &str, file: &str) -> PathBuf {
+    let page = root().join(page);
+    if file.is_empty() {
+        page
+    } else {
+        page.with_file_name(file)
     }
 }
 
-/// Returns whether a page has the heading for `anchor`: lowercase, with dashes and without punctuation.
+fn has_include_anchor(file: &Path, anchor: &str) -> bool {
+    let text = read(file);
+    ["ANCHOR", "ANCHOR_END"].iter().all(|marker| {
+        let marker = format!("{marker}: {anchor}");
+        text.lines().any(|line| line.ends_with(&marker))
+    })
+}
+
+/// Returns whether a document has a heading with the given anchor. An anchor is the heading in
+/// lowercase, with dashes instead of spaces and without punctuation.
 fn has_heading(page: &Path, anchor: &str) -> bool {
     let text = read(page);
     let headings = text.lines().filter_map(|line| line.strip_prefix('#'));
@@ -45,7 +83,7 @@ fn has_heading(page: &Path, anchor: &str) -> bool {
         let heading = heading.replace(' ', "-");
         let letters = heading
             .chars()
-            .filter(|it| it.is_alphanumeric() || "-_".contains(*it));
+            .filter(|c| c.is_alphanumeric() || "-_".contains(*c));
         letters.collect::<String>() == anchor
     })
 }

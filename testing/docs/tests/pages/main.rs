@@ -1,6 +1,8 @@
-//! Checks that the pages match the repository: their links, their code, and the tests, functions and messages that they name.
+//! Checks the documentation against the source code: links, code samples, the size of the core, and
+//! cited tests, functions and error messages.
 
 mod code;
+mod core_size;
 mod links;
 mod operations;
 mod paper;

@@ -1,12 +1,14 @@
-//! docs/reference/errors.md explains every message with which the server ends or refuses to start, and no others. No message
-//! advises to delete data: it could be the last complete copy.
+//! Checks `docs/reference/errors.md` against the sources: it must explain every fatal error of the
+//! server, and quote only messages that exist.
 
 use std::path::Path;
 
 use crate::repository::{files, read};
 
-/// The types whose messages can end the server.
-const ENDINGS: &[(&str, &[&str])] = &[
+const ERROR_REFERENCE: &str = "docs/reference/errors.md";
+
+/// The error types that can terminate the server, by source file.
+const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
     ("server/server/src/config/error.rs", &["ConfigError"]),
     ("server/server/src/serve/error.rs", &["ServeError"]),
     ("server/server/src/api/tokens/jwt.rs", &["JwtError"]),
@@ -23,23 +25,25 @@ const ENDINGS: &[(&str, &[&str])] = &[
         &["Damage", "OpenError", "AppendError"],
     ),
 ];
-/// Parts of a message that have as many characters are not found by chance.
-const LONG: usize = 18;
-/// Messages that are for programs that use the library: the server never causes them.
-const OF_THE_LIBRARY: &[&str] = &[
+
+/// The length at which a phrase is unlikely to match by accident.
+const DISTINCTIVE_LEN: usize = 18;
+
+/// The key phrases of library errors that the server cannot trigger.
+const LIBRARY_ONLY: &[&str] = &[
     "is not among the members",
-    "is named twice or is not above zero",
-    "all members are witnesses, and nobody could lead",
-    "is a witness of its group, without a state machine",
-    "is no witness of its group",
-    "nobody could reach replica",
+    "is zero or appears twice",
+    "all members are witnesses, so none can become leader",
+    "is a witness and cannot have a state machine",
+    "is not a witness",
+    "has no address",
     "this build has no",
     "a durable state machine needs a directory",
     "this binary supports version",
 ];
 
-/// Returns a source file with each string on one line.
-fn source(path: impl AsRef<Path>) -> String {
+/// Reads a source file and joins string literals that are continued with a backslash.
+fn read_source(path: impl AsRef<Path>) -> String {
     let text = read(path);
     let mut parts = text.split("\\\n");
     let first = parts.next().unwrap_or_default().to_owned();
@@ -47,67 +51,64 @@ fn source(path: impl AsRef<Path>) -> String {
     joined.replace("\\\"", "'").replace("\\`", "`")
 }
 
-/// Returns the messages of an error type.
-fn messages(source: &str, name: &str) -> Vec<String> {
-    let kinds = ["enum", "struct"].map(|kind| format!("pub {kind} {name} {{"));
-    let at = kinds.iter().find_map(|kind| source.find(kind));
-    let at = at.unwrap_or_else(|| panic!("there is no {name}"));
-    let begin = source[..at].rfind("#[derive(").expect("it derives Error");
-    let end = source[at..].find("\n}").expect("it ends") + at;
-    let attributes = source[begin..end].split("#[error(").skip(1);
-    let texts = attributes.filter_map(|rest| rest.trim_start().strip_prefix('"'));
-    let texts = texts.filter_map(|rest| rest.split('"').next());
-    texts.map(Into::into).collect()
+/// Returns the `#[error]` format strings of the type `name`.
+fn error_messages(source: &str, name: &str) -> Vec<String> {
+    let declarations = ["enum", "struct"].map(|kind| format!("pub {kind} {name} {{"));
+    let declaration = declarations
+        .iter()
+        .find_map(|declaration| source.find(declaration))
+        .unwrap_or_else(|| panic!("type {name} not found"));
+    let start = source[..declaration]
+        .rfind("#[derive(")
+        .expect("error type should have a derive attribute");
+    let len = source[declaration..]
+        .find("\n}")
+        .expect("error type should have a closing brace");
+    source[start..declaration + len]
+        .split("#[error(")
+        .skip(1)
+        .filter_map(|rest| rest.trim_start().strip_prefix('"'))
+        .filter_map(|rest| rest.split('"').next())
+        .map(Into::into)
+        .collect()
 }
 
-/// Returns the part of a message by which a person recognizes it: the first long one of those that are always the same.
-fn core(message: &str) -> String {
-    let said = message.split(';').next().unwrap_or_default();
-    let after_placeholders = said.split('{').enumerate().map(|(at, part)| match at {
-        0 => part,
-        _ => part.split_once('}').map_or("", |(_, rest)| rest),
-    });
-    let parts = after_placeholders.flat_map(|part| part.split(": "));
-    let parts: Vec<&str> = parts
-        .map(|it| it.trim_matches([' ', ',', '(', ')']))
+/// Returns the phrase that identifies a message: its first distinctive literal part before the
+/// hint, or else the longest one.
+fn key_phrase(message: &str) -> String {
+    let without_hint = message.split(';').next().unwrap_or_default();
+    let literals = without_hint
+        .split('{')
+        .enumerate()
+        .map(|(index, part)| match index {
+            0 => part,
+            _ => part.split_once('}').map_or("", |(_, rest)| rest),
+        });
+    let phrases: Vec<&str> = literals
+        .flat_map(|literal| literal.split(": "))
+        .map(|phrase| phrase.trim_matches([' ', ',', '(', ')']))
         .collect();
-    let long = parts.iter().find(|it| it.len() >= LONG);
-    let core = long.or(parts.iter().max_by_key(|it| it.len()));
-    core.map_or_else(String::new, |core| (*core).into())
+    phrases
+        .iter()
+        .find(|phrase| phrase.len() >= DISTINCTIVE_LEN)
+        .or(phrases.iter().max_by_key(|phrase| phrase.len()))
+        .map_or_else(String::new, |phrase| (*phrase).into())
 }
 
-/// Returns a message in the document as in the source: words in capitals say something else each time.
-fn with_placeholders(message: &str) -> String {
-    let is_capital = |word: &str| word.chars().all(|it| it.is_ascii_uppercase());
+/// Converts a documented message to a format string by replacing uppercase words with `{}`.
+fn to_format_string(message: &str) -> String {
+    let is_placeholder = |word: &str| {
+        let word = word.trim_end_matches(',');
+        word.chars().all(|letter| letter.is_ascii_uppercase())
+    };
     let words = message
         .split(' ')
-        .map(|word| match is_capital(word.trim_end_matches(',')) {
-            true => "{}",
-            false => word,
-        });
+        .map(|word| if is_placeholder(word) { "{}" } else { word });
     words.collect::<Vec<_>>().join(" ")
 }
 
-#[test]
-fn every_message_that_ends_the_server_is_explained() {
-    let document = read("docs/reference/errors.md");
-    let mut unexplained = Vec::new();
-    for (file, names) in ENDINGS {
-        let source = source(file);
-        for name in *names {
-            for message in messages(&source, name) {
-                let core = core(&message);
-                if !document.contains(&core) && !OF_THE_LIBRARY.contains(&&core[..]) {
-                    unexplained.push(format!("{name}: {core}"));
-                }
-            }
-        }
-    }
-    assert!(unexplained.is_empty(), "{unexplained:#?}");
-}
-
-/// Returns all sources of the crates that the server consists of.
-fn sources() -> String {
+/// Returns the concatenated sources of the server and its dependencies in this workspace.
+fn server_sources() -> String {
     let crates = [
         "server/server",
         "server/cli",
@@ -121,23 +122,44 @@ fn sources() -> String {
     let paths = crates
         .iter()
         .flat_map(|name| files(format!("{name}/src"), "rs"));
-    paths.map(source).collect()
+    paths.map(read_source).collect()
 }
 
 #[test]
-fn every_message_in_the_document_exists() {
-    let (document, sources) = (read("docs/reference/errors.md"), sources());
-    let rows = document.lines().filter_map(|line| line.strip_prefix("| `"));
-    let columns = rows.filter_map(|row| row.split(" | ").next());
-    let quoted = columns.flat_map(|column| column.split('`').step_by(2));
-    let unknown = quoted.filter(|message| !sources.contains(&core(&with_placeholders(message))));
-    let unknown: Vec<&str> = unknown.collect();
-    assert!(unknown.is_empty(), "{unknown:#?}");
+fn every_fatal_error_is_documented() {
+    let document = read(ERROR_REFERENCE);
+    let mut undocumented = Vec::new();
+    for (file, names) in FATAL_ERROR_TYPES {
+        let source = read_source(file);
+        for name in *names {
+            for message in error_messages(&source, name) {
+                let phrase = key_phrase(&message);
+                if !document.contains(&phrase) && !LIBRARY_ONLY.contains(&phrase.as_str()) {
+                    undocumented.push(format!("{name}: {phrase}"));
+                }
+            }
+        }
+    }
+    assert!(undocumented.is_empty(), "{undocumented:#?}");
 }
 
 #[test]
-fn no_message_advises_to_delete_data() {
-    let sources = sources();
+fn every_documented_message_exists() {
+    let (document, sources) = (read(ERROR_REFERENCE), server_sources());
+    let missing: Vec<&str> = document
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `"))
+        .filter_map(|row| row.split(" | ").next())
+        .flat_map(|first_column| first_column.split('`').step_by(2))
+        .filter(|message| !sources.contains(&key_phrase(&to_format_string(message))))
+        .collect();
+    assert!(missing.is_empty(), "{missing:#?}");
+}
+
+/// A data directory may hold the last complete copy of the data.
+#[test]
+fn no_message_advises_deleting_data() {
+    let sources = server_sources();
     for advice in [
         "empty the directory",
         "empty its directory",
@@ -147,8 +169,9 @@ fn no_message_advises_to_delete_data() {
         "then its data",
         "choose another directory",
     ] {
-        let at = sources.find(advice);
-        let around = at.map(|at| &sources[at.saturating_sub(100)..at + advice.len()]);
-        assert_eq!(around, None);
+        let context = sources
+            .find(advice)
+            .map(|at| &sources[at.saturating_sub(100)..at + advice.len()]);
+        assert_eq!(context, None);
     }
 }

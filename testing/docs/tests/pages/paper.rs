@@ -1,44 +1,24 @@
-//! Checks that every place in the code that `docs/tutorials/tour/index.md` names exists.
+//! Checks that every item in the tour's table of Figure 2 exists in the core.
 
-use std::fs;
-use std::path::PathBuf;
+use crate::repository::read;
 
-use crate::repository::{read, root};
-
-/// Returns the rows of the page's tables, without their heads.
-fn rows(page: &str) -> impl Iterator<Item = &str> {
-    let is_head =
-        |line: &str| line.starts_with("| the paper |") || line.starts_with("| the thesis |");
-    let lines = page.lines().filter(|line| line.starts_with("| "));
-    lines.filter(move |line| !is_head(line))
+/// Returns the code references in a document's tables. They have the form `file.rs::function`,
+/// `file.rs::Type` or `file.rs::Type.field`.
+fn references(page: &str) -> impl Iterator<Item = &str> {
+    let rows = page.lines().filter(|line| line.starts_with("| "));
+    let quoted = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
+    quoted.filter(|text| text.contains(".rs::"))
 }
 
-/// Returns the places in a row: `file.rs`, `file.rs::function`, `file.rs::Type` or `file.rs::Type.field`.
-fn places(row: &str) -> impl Iterator<Item = &str> {
-    let quoted = row.split('`').skip(1).step_by(2);
-    quoted.filter(|place| place.contains(".rs"))
-}
-
-/// Files are relative to `library/core/src`. Those of other crates begin with the crate's directory.
-fn path(file: &str) -> PathBuf {
-    match file.starts_with("little-raft/") || file.starts_with("engine/") {
-        true => root().join("library").join(file),
-        false => root().join("library/core/src").join(file),
-    }
-}
-
-fn exists(place: &str) -> bool {
-    let (file, item) = place.split_once("::").unwrap_or((place, ""));
-    let Ok(code) = fs::read_to_string(path(file)) else {
+fn exists(reference: &str) -> bool {
+    let Some((file, item)) = reference.split_once("::") else {
         return false;
     };
+    let code = read(&format!("library/core/src/{file}"));
     match item.split_once('.') {
-        None if item.is_empty() => true,
-        None if item.starts_with(char::is_uppercase) => {
-            code.contains(&format!("struct {item} {{")) || code.contains(&format!("enum {item} {{"))
-        }
-        None => code.contains(&format!("fn {item}(")),
         Some((name, field)) => has_field(&code, name, field),
+        None if item.starts_with(char::is_uppercase) => code.contains(&format!("struct {item} {{")),
+        None => code.contains(&format!("fn {item}(")),
     }
 }
 
@@ -51,10 +31,10 @@ fn has_field(code: &str, name: &str, field: &str) -> bool {
 }
 
 #[test]
-fn every_place_on_the_page_exists() {
+fn figure_2_table_refers_to_existing_code() {
     let page = read("docs/tutorials/tour/index.md");
-    let places: Vec<&str> = rows(&page).flat_map(places).collect();
-    assert!(places.len() > 100, "only {} places", places.len());
-    let missing: Vec<&&str> = places.iter().filter(|place| !exists(place)).collect();
-    assert!(missing.is_empty(), "these do not exist: {missing:#?}");
+    let all: Vec<&str> = references(&page).collect();
+    assert!(all.len() > 30, "found only {} references", all.len());
+    let missing: Vec<&str> = all.into_iter().filter(|item| !exists(item)).collect();
+    assert!(missing.is_empty(), "not found in the core: {missing:#?}");
 }

@@ -1,10 +1,10 @@
-//! The pages name tests as proof of what they promise. Each of these names must be a test that runs.
+//! Checks that every test cited as evidence in the documentation exists and is not ignored.
 
 use std::collections::BTreeSet;
 
 use crate::repository::{files, read, sources};
 
-/// Returns the names of the functions that have a test attribute and aren't ignored.
+/// Returns the names of the test functions that are not ignored.
 fn test_functions(code: &str) -> Vec<&str> {
     let mut names = Vec::new();
     let mut attributes = Vec::new();
@@ -22,17 +22,17 @@ fn test_functions(code: &str) -> Vec<&str> {
     names
 }
 
-/// Returns the names of all test functions, and of the core's scenario scripts.
+/// Returns the names of all test functions and scenarios.
 fn tests() -> BTreeSet<String> {
     let code = sources(&["library", "server", "testing", "apps"], "rs");
     let functions = test_functions(&code).into_iter().map(str::to_owned);
     let scripts = files("library/core/tests/scenarios", "txt");
-    let scripts = scripts.iter().filter_map(|it| it.file_stem()?.to_str());
+    let scripts = scripts.iter().filter_map(|path| path.file_stem()?.to_str());
     functions.chain(scripts.map(str::to_owned)).collect()
 }
 
-/// Returns the names in the last column of a page's tables.
-fn proofs(page: &str) -> Vec<&str> {
+/// Returns the names in the last column of a document's tables.
+fn cited_tests(page: &str) -> Vec<&str> {
     let rows = page.lines().filter(|line| line.starts_with('|'));
     let cells = rows.filter_map(|row| row.trim_end_matches('|').rsplit('|').next());
     let names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
@@ -40,7 +40,7 @@ fn proofs(page: &str) -> Vec<&str> {
 }
 
 #[test]
-fn each_proof_is_a_test_or_an_invariant_of_the_simulator() {
+fn cited_tests_and_simulator_invariants_exist() {
     let tests = tests();
     let simulator = sources(&["testing/sim/src"], "rs");
     let is_invariant = |name| simulator.contains(&format!("\"{name}\""));
@@ -52,19 +52,19 @@ fn each_proof_is_a_test_or_an_invariant_of_the_simulator() {
         "testing/evidence.md",
     ] {
         let page = read(path);
-        let names = proofs(&page);
-        assert!(!names.is_empty(), "{path} names no proof");
+        let names = cited_tests(&page);
+        assert!(!names.is_empty(), "{path} cites no tests");
         for name in names {
             if !tests.contains(name) && !is_invariant(name.to_owned()) {
                 unknown.push(format!("{path}: {name}"));
             }
         }
     }
-    assert!(unknown.is_empty(), "these are no tests: {unknown:#?}");
+    assert!(unknown.is_empty(), "unknown tests: {unknown:#?}");
 }
 
 #[test]
-fn only_a_function_that_runs_as_a_test_is_a_proof() {
+fn helpers_and_ignored_tests_are_not_counted() {
     let code = [
         "#[test]\n#[should_panic]\nfn plain() {}",
         "fn helper() {}",

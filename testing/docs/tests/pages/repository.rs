@@ -1,4 +1,4 @@
-//! Reads the files of the repository.
+//! Helpers for reading files in the repository.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,49 +8,54 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Returns the text of a file. A relative path begins at the root.
+/// Reads a file. Relative paths are resolved against the repository root.
 pub fn read(path: impl AsRef<Path>) -> String {
     let path = root().join(path);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Returns all files below `folder` that have this extension. Build output and installed packages are left out.
-pub fn files(folder: impl AsRef<Path>, extension: &str) -> Vec<PathBuf> {
+/// Returns all files under `dir` with the given extension, except build output and installed
+/// packages.
+pub fn files(dir: impl AsRef<Path>, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(root().join(folder)).expect("a folder of the repository") {
-        let path = entry.expect("it can be read").path();
+    for entry in fs::read_dir(root().join(dir)).expect("directory should exist") {
+        let path = entry.expect("directory should be readable").path();
         if path.ends_with("target") || path.ends_with("node_modules") {
             continue;
         } else if path.is_dir() {
             found.extend(files(path, extension));
-        } else if path.extension().is_some_and(|it| it == extension) {
+        } else if path.extension().is_some_and(|found| found == extension) {
             found.push(path);
         }
     }
     found
 }
 
-/// Returns the text of all files below these folders that have this extension.
-pub fn sources(folders: &[&str], extension: &str) -> String {
-    let paths = folders.iter().flat_map(|folder| files(folder, extension));
+/// Returns the concatenated contents of all files under `dirs` with the given extension.
+pub fn sources(dirs: &[&str], extension: &str) -> String {
+    let paths = dirs.iter().flat_map(|dir| files(dir, extension));
     paths.map(read).collect()
 }
 
-/// Returns the paths of the pages for users and contributors, relative to the root.
+/// Returns the paths of the user and contributor documentation, relative to the repository root.
 pub fn pages() -> Vec<String> {
     let mut pages = [
         "README.md",
         "README.zh-CN.md",
         "ARCHITECTURE.md",
+        "CHANGELOG.md",
         "CONTRIBUTING.md",
         "SECURITY.md",
         "library/README.md",
         "llms.txt",
+        "testing/README.md",
+        "testing/evidence.md",
+        "testing/pitfalls.md",
     ]
     .map(str::to_owned)
     .to_vec();
     for page in files("docs", "md") {
-        let path = page.strip_prefix(root()).expect("it is below the root");
+        let path = page.strip_prefix(root()).expect("path should be under the root");
         pages.push(path.to_string_lossy().into());
     }
     pages

@@ -1,0 +1,43 @@
+"""An mdBook preprocessor for links that point outside `docs/`.
+
+Such links work when browsing the repository, but their targets are not part of the book. They are
+redirected to `git-repository-url` from `book.toml`, or shown as a path if that is not set.
+"""
+
+import json
+import posixpath
+import re
+import sys
+
+RELATIVE_LINK = re.compile(r"\[([^\[\]]*)\]\((\.\./[^)#]*)(#[^)]*)?\)")
+
+
+def rewrite(chapter, repository):
+    def replace(link):
+        text, target, anchor = link.groups("")
+        directory = posixpath.dirname(chapter["path"])
+        path = posixpath.normpath(posixpath.join("docs", directory, target))
+        if path.startswith("docs/"):
+            return link[0]
+        if repository:
+            return f"[{text}]({repository}/blob/HEAD/{path}{anchor})"
+        return f"`{path}`" if text.strip("`") == path else f"{text} (`{path}`)"
+
+    chapter["content"] = RELATIVE_LINK.sub(replace, chapter["content"])
+
+
+def chapters(items):
+    for item in items:
+        if isinstance(item, dict) and "Chapter" in item:
+            yield item["Chapter"]
+            yield from chapters(item["Chapter"]["sub_items"])
+
+
+# mdBook first runs `supports RENDERER`, and treats a successful exit as yes.
+if sys.argv[1:2] != ["supports"]:
+    context, book = json.load(sys.stdin)
+    html = context["config"].get("output", {}).get("html", {})
+    for chapter in chapters(book["items"]):
+        if chapter["path"]:
+            rewrite(chapter, html.get("git-repository-url"))
+    json.dump(book, sys.stdout)
