@@ -60,7 +60,7 @@ impl Drop for Udp {
     fn drop(&mut self) {
         self.closed.store(true, Ordering::Relaxed);
         if let Some(receiver) = self.receiver.take() {
-            receiver.join().expect("the receiver does not panic");
+            receiver.join().expect("receiver thread should not panic");
         }
     }
 }

@@ -19,9 +19,9 @@ use common::Counter;
 
 /// The entries by index.
 const LOG: TableDefinition<'_, u64, Vec<u8>> = TableDefinition::new("log");
-/// The identity, the hard state and the base, by their names.
+/// The identity, the hard state and the base, by name.
 const STATE: TableDefinition<'_, &str, Vec<u8>> = TableDefinition::new("state");
-/// The snapshots by index: each with its base.
+/// The snapshots and their metadata, by index.
 const SNAPSHOTS: TableDefinition<'_, u64, (Vec<u8>, Vec<u8>)> = TableDefinition::new("snapshots");
 
 #[derive(Clone)]
@@ -163,11 +163,11 @@ impl RedbStorage {
 impl LogReader for RedbStorage {
     fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
         if first <= self.base()?.position.index {
-            return Err(StorageError::Compacted("the log begins later".into()));
+            return Err(StorageError::Compacted("the entries have been compacted".into()));
         }
         let entries = self.read_entries(first, last, bytes_max)?;
         match entries.is_empty() {
-            true => Err(StorageError::fatal(format!("there is no entry {first}"))),
+            true => Err(StorageError::fatal(format!("entry {first} is missing"))),
             false => Ok(entries),
         }
     }
@@ -182,7 +182,7 @@ impl SnapshotFiles for RedbStorage {
         let transaction = self.0.begin_read().map_err(failed)?;
         let table = transaction.open_table(SNAPSHOTS).map_err(failed)?;
         let found = table.get(position.index).map_err(failed)?;
-        let missing = || StorageError::fatal(format!("there is no snapshot at {position}"));
+        let missing = || StorageError::fatal(format!("no snapshot exists at {position}"));
         let (_, data) = found.ok_or_else(missing)?.value();
         Ok(Box::new(Cursor::new(data)))
     }
@@ -216,7 +216,7 @@ impl SnapshotSink for Sink {
             let mut table = transaction.open_table(SNAPSHOTS).map_err(failed)?;
             let value = (base.to_bytes().to_vec(), data);
             table.insert(base.position.index, value).map_err(failed)?;
-            // Keep the previous snapshot, in case the newest one is corrupted.
+            // Keep the previous snapshot, in case the newest one is corrupt.
             while table.iter().map_err(failed)?.count() > 2 {
                 table.pop_first().map_err(failed)?;
             }

@@ -146,7 +146,7 @@ async fn audit(replica: &Replica<Registry>) -> Result<(), ReadError> {
         loop {
             match subscription.recv().await {
                 Ok(item) => println!("audit: {} {:?}", item.index, item.command),
-                // This task lags beyond the retained log, so it starts again from the state.
+                // This task lags beyond the retained log, so it restarts from the current state.
                 Err(ReadError::Compacted { .. }) => break,
                 Err(error) => return Err(error),
             }

@@ -9,7 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let workload = |chance: &mut Chance<'_>| {
         let command: u64 = chance.below(10);
         let encoded = (Encoding::MESSAGE_PACK.encode)(&command);
-        encoded.expect("a number can be encoded").to_vec()
+        encoded.expect("a number should be encodable").to_vec()
     };
     let passed = simulate(Counter::default, workload, 1..=20)?;
     println!("{} runs passed", passed.seeds);

@@ -1,4 +1,4 @@
-//! Flags for `clap`, so that all programs with an archive have the same.
+//! Command-line flags for `clap`, shared by all binaries that use an archive.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -7,48 +7,50 @@ use clap::Args;
 
 use crate::{Archive, ArchiveError, HistoryId, Key, Moment, Settings, time};
 
-/// The flags of a replica that writes an archive.
+/// The flags for a replica that writes an archive.
 #[derive(Args, Clone, Debug)]
 pub struct WriteArgs {
-    /// Archive from which any moment can be restored: s3://bucket/prefix, gs://..., az://..., or a directory that all members share
-    /// [default: none]. Give all members the same.
+    /// Archive for point-in-time recovery: s3://bucket/prefix, gs://..., az://..., or a directory
+    /// that all members share [default: none]. Use the same value on all members.
     #[arg(long)]
     pub archive_url: Option<String>,
-    /// File with the key that encrypts the archive [default: none]; `openssl rand -hex 32` makes one.
+    /// File containing the key that encrypts the archive [default: none]. Generate one with
+    /// `openssl rand -hex 32`.
     #[arg(long, requires = "archive_url")]
     pub archive_key_file: Option<PathBuf>,
-    /// Time by which the archive may be behind.
+    /// Maximum time by which the archive may lag behind the cluster.
     #[arg(long, default_value = "1s", value_parser = duration)]
     pub archive_max_lag: Duration,
-    /// Time between two snapshots in the archive.
+    /// Interval between snapshots in the archive.
     #[arg(long, default_value = "1h", value_parser = duration)]
     pub archive_snapshot_interval: Duration,
-    /// Time for which a moment can be restored.
+    /// How far back point-in-time recovery is possible.
     #[arg(long, default_value = "14d", value_parser = duration)]
     pub archive_retention: Duration,
 }
 
-/// The flag of a command that reads an archive.
+/// The flags for a command that reads an archive.
 #[derive(Args, Clone, Debug)]
 pub struct KeyArgs {
-    /// File with the key of the archive, if that is encrypted.
+    /// File containing the key of an encrypted archive.
     #[arg(long, env = "LITTLE_RAFT_ARCHIVE_KEY_FILE")]
     pub archive_key_file: Option<PathBuf>,
 }
 
-/// The flags that choose a moment.
+/// The flags that select a point in time.
 #[derive(Args, Clone, Debug)]
 pub struct MomentArgs {
-    /// The key.
+    /// The encryption key.
     #[command(flatten)]
     pub key: KeyArgs,
-    /// Moment of the archive, like '2026-12-20 03:12:07' or '10m ago' [default: the newest]. It is in UTC, unless it ends like +02:00.
+    /// Point in time, such as '2026-12-20 03:12:07' or '10m ago' [default: the newest]. It is in
+    /// UTC unless it ends with an offset such as +02:00.
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     pub at: Option<SystemTime>,
     /// Like --at, but in cluster time. Use it if --at is ambiguous because a clock jumped.
     #[arg(long, value_name = "TIME", value_parser = time::parse, conflicts_with = "at")]
     pub at_cluster_time: Option<SystemTime>,
-    /// History in which to look for the moment; required if more than one could be meant.
+    /// Timeline in which to look up the point in time. Required if more than one matches.
     #[arg(long, value_name = "ID")]
     pub from_history: Option<HistoryId>,
 }
@@ -59,17 +61,17 @@ pub struct AccessArgs {
     /// Run the whole restore in a temporary directory, and discard the result.
     #[arg(long)]
     pub dry_run: bool,
-    /// Restore without write access to the archive. Give all members the same point in time
+    /// Restore without write access to the archive. Pass the same point in time to all members
     /// instead of --history.
     #[arg(long)]
     pub read_only: bool,
 }
 
 impl AccessArgs {
-    /// Prepares an archive for the restore of a member. Only the first member needs write access.
+    /// Prepares an archive for restoring a member. Only the first member needs write access.
     ///
     /// # Errors
-    /// If the restore must write to the archive, and can't.
+    /// Returns an error if the restore needs write access and the archive is not writable.
     pub fn apply(self, mut archive: Archive, is_first: bool) -> Result<Archive, ArchiveError> {
         if self.dry_run {
             archive = archive.dry_run();
@@ -85,10 +87,10 @@ impl AccessArgs {
 }
 
 impl WriteArgs {
-    /// Returns the archive and its settings, if the flags name one.
+    /// Returns the archive and its settings, or `None` if no archive is configured.
     ///
     /// # Errors
-    /// If the URL or the key can't be used.
+    /// Returns an error if the URL or the key file is invalid.
     pub fn open(&self) -> Result<Option<(Archive, Settings)>, ArchiveError> {
         let settings = Settings {
             max_lag: self.archive_max_lag,
@@ -101,20 +103,20 @@ impl WriteArgs {
 }
 
 impl KeyArgs {
-    /// Returns the archive at this URL.
+    /// Opens the archive at `url`.
     ///
     /// # Errors
-    /// If the URL or the key can't be used.
+    /// Returns an error if the URL or the key file is invalid.
     pub fn open(&self, url: &str) -> Result<Archive, ArchiveError> {
         open(url, self.archive_key_file.as_deref())
     }
 }
 
 impl MomentArgs {
-    /// Returns the archive at this URL, in which only the chosen history counts.
+    /// Opens the archive at `url`, restricted to the selected timeline if there is one.
     ///
     /// # Errors
-    /// If the URL or the key can't be used.
+    /// Returns an error if the URL or the key file is invalid.
     pub fn open(&self, url: &str) -> Result<Archive, ArchiveError> {
         let archive = self.key.open(url)?;
         Ok(self
@@ -128,7 +130,7 @@ impl MomentArgs {
         self.at.is_some() || self.at_cluster_time.is_some()
     }
 
-    /// Returns the moment.
+    /// Returns the selected recovery target.
     pub fn moment<M>(&self) -> Moment<M> {
         let at = self.at.map(Moment::At);
         at.or(self.at_cluster_time.map(Moment::ClusterTime))
@@ -142,12 +144,12 @@ fn open(url: &str, key_file: Option<&Path>) -> Result<Archive, ArchiveError> {
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
-    // In some programs 0 stands for "never", so it is refused here.
+    // Reject 0, because other tools use it to mean "never".
     let (least, most) = (
         Duration::from_millis(10),
         Duration::from_secs(100 * 366 * 86_400),
     );
     let duration = humantime::parse_duration(text).ok();
     let duration = duration.filter(|parsed| (least..=most).contains(parsed));
-    duration.ok_or("write it like 500ms, 10m, 6h or 14d; it may be 10ms to 100y")
+    duration.ok_or("expected a duration between 10ms and 100y, such as 500ms, 10m, 6h or 14d")
 }

@@ -1,4 +1,4 @@
-//! The object store behind blocking calls. Objects are sealed on their way in, and checked on their way out.
+//! A blocking interface to the object store. Objects are sealed on upload and verified on download.
 
 use std::fs::DirBuilder;
 use std::path::PathBuf;
@@ -17,9 +17,9 @@ use crate::error::{ArchiveError, MISSING, Result};
 use crate::request::{Attempt, Timeouts};
 use crate::seal::{Key, seal, unseal};
 
-/// The shortest time between two warnings about retries.
+/// The minimum interval between two warnings about retries.
 const WARNING_INTERVAL: Duration = Duration::from_secs(20);
-/// The most objects that are deleted by one call.
+/// The maximum number of objects per delete request.
 const DELETED_MAX: usize = 1_000;
 
 #[derive(Clone, Debug)]
@@ -27,17 +27,17 @@ pub(crate) struct Bucket {
     pub url: Arc<str>,
     pub key: Option<Key>,
     pub runtime: Handle,
-    /// Ends all calls of this value and its clones.
+    /// Cancels all requests of this value and its clones.
     pub cancel: CancellationToken,
     pub timeouts: Timeouts,
     /// Whether [`create`](Self::create) only pretends to succeed.
     pub is_dry_run: bool,
-    /// Whether a restore must do without opening a history.
+    /// Whether restores must work without creating a timeline.
     pub is_read_only: bool,
     warned_at: Arc<Mutex<Option<Instant>>>,
     store: Arc<dyn ObjectStore>,
     directory: Option<PathBuf>,
-    /// The runtime ends with the last clone.
+    /// Shuts down the runtime when the last clone is dropped.
     _running: Arc<DropGuard>,
 }
 
@@ -66,7 +66,7 @@ impl Bucket {
         })
     }
 
-    /// Returns a clone for a background task. It can be cancelled separately, and doesn't retry,
+    /// Returns a clone for a background task. It can be canceled separately, and it does not retry,
     /// because the task reports each failure and has its own backoff.
     pub fn child(&self) -> Self {
         Self {
@@ -79,7 +79,7 @@ impl Bucket {
         }
     }
 
-    /// Waits for a future, unless this is cancelled first.
+    /// Blocks until the future completes or this bucket is canceled.
     pub fn wait<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,
@@ -89,10 +89,10 @@ impl Bucket {
         self.runtime
             .spawn(async move { answer.send(ended.await).is_ok() });
         let ended = answered.recv().ok().flatten();
-        ended.ok_or(ArchiveError::Interrupted("the archiver stops"))
+        ended.ok_or(ArchiveError::Interrupted("the archiver is stopping"))
     }
 
-    /// Writes an object, unless there is one of this name. Returns whether it was written.
+    /// Writes an object unless it already exists. Returns whether it was written.
     pub fn create(&self, name: &str, content: &impl Codec) -> Result<bool> {
         if self.is_dry_run {
             return Ok(true);
@@ -101,7 +101,7 @@ impl Bucket {
         self.write(name, &content.to_bytes(), PutMode::Create)
     }
 
-    /// Writes an object whose name nobody else uses.
+    /// Writes an object unconditionally. No other writer may use the same name.
     pub fn put(&self, name: &str, content: &[u8]) -> Result<()> {
         self.write(name, content, PutMode::Overwrite).map(drop)
     }
@@ -117,7 +117,7 @@ impl Bucket {
         })
     }
 
-    /// Only its owner may look into a directory that is made here.
+    /// Creates the archive directory if the store is local, accessible only to its owner.
     fn make_directory(&self) -> Result<()> {
         let mut builder = DirBuilder::new();
         #[cfg(unix)]
@@ -131,7 +131,7 @@ impl Bucket {
         made.map_err(|error| self.failed(&error.to_string()))
     }
 
-    /// Reads an object that must be there.
+    /// Reads an object, and fails if it is missing.
     pub fn get(&self, name: &str) -> Result<Bytes> {
         self.get_all(&[name.into()])?.remove(0)
     }
@@ -140,7 +140,8 @@ impl Bucket {
         decode(name, self.get(name)?)
     }
 
-    /// Reads several objects at once. An object that is damaged or missing has an error of its own.
+    /// Reads several objects concurrently. A corrupt or missing object yields an error in its own
+    /// slot.
     pub fn get_all(&self, names: &[String]) -> Result<Vec<Result<Bytes>>> {
         let paths: Vec<Path> = names.iter().map(|name| name.as_str().into()).collect();
         let objects = self.call_all(paths, |store, path| async move {
@@ -153,19 +154,19 @@ impl Bucket {
         Ok(names.iter().zip(objects).map(open).collect())
     }
 
-    /// Describes an object, if it is there.
+    /// Returns the metadata of an object, if it exists.
     pub fn find(&self, name: &str) -> Result<Option<ObjectMeta>> {
         self.call(Path::from(name), |store, path| async move {
             unless_missing(store.head(&path).await)
         })
     }
 
-    /// Returns the objects in a folder, and in the folders below it.
+    /// Lists the objects in a directory, recursively.
     pub fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>> {
         Ok(self.list_all(&[folder.into()])?.remove(0))
     }
 
-    /// Does the same for several folders at once.
+    /// Lists several directories concurrently.
     pub fn list_all(&self, folders: &[String]) -> Result<Vec<Vec<ObjectMeta>>> {
         let paths: Vec<Path> = folders.iter().map(|folder| folder.as_str().into()).collect();
         self.call_all(paths, |store, path| store.list(Some(&path)).try_collect())
@@ -179,7 +180,7 @@ impl Bucket {
         })
     }
 
-    /// Returns the folders in a folder, with their whole names, in order.
+    /// Returns the full names of a directory's subdirectories, in sorted order.
     pub fn folders(&self, folder: &str) -> Result<Vec<String>> {
         let found = self.call(Path::from(folder), |store, path| async move {
             store.list_with_delimiter(Some(&path)).await

@@ -1,4 +1,4 @@
-//! Finds the objects of a history. Objects with other names are not ours, and are passed over.
+//! Lists the objects of a timeline. Objects with unrecognized names are ignored.
 
 use object_store::ObjectMeta;
 
@@ -19,12 +19,13 @@ impl Bucket {
         self.names(&history.clock(), Sample::parse)
     }
 
-    /// Returns the wall clock of the history that has this end.
+    /// Returns the wall clock of the timeline that ends with `end`.
     pub fn wall_clock(&self, end: &End) -> Result<WallClock> {
         Ok(WallClock::new(self.samples(end.history.id)?, end.clock))
     }
 
-    /// Returns the folders with the segments of an hour, oldest first. It leaves out the hours before that of the segment `first`.
+    /// Returns the hourly segment directories, oldest first, starting with the one that contains
+    /// `first`.
     pub fn hours(&self, history: HistoryId, first: SegmentName) -> Result<Vec<String>> {
         let (first, mut hours) = (first.folder(history), Vec::new());
         for day in self.folders(&history.log())? {
@@ -41,7 +42,8 @@ impl Bucket {
         self.names(hour, SegmentName::parse)
     }
 
-    /// Returns the end of a history, if it has a segment. Damaged segments are passed over: one of them must not stop all restores.
+    /// Returns the end of a timeline, if it has a segment. Corrupt segments are skipped, so that
+    /// one of them cannot block all restores.
     pub fn end(&self, history: HistoryId) -> Result<Option<End>> {
         let first_whole = |segments: Vec<SegmentName>| {
             let mut ends = segments
@@ -69,7 +71,7 @@ impl Bucket {
     }
 }
 
-/// Returns the names of these objects, in order.
+/// Parses and sorts the names of these objects.
 pub(crate) fn parsed<N: Ord>(objects: &[ObjectMeta], parse: fn(&str) -> Option<N>) -> Vec<N> {
     let names = objects
         .iter()

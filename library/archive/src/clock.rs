@@ -1,7 +1,7 @@
 //! Translates between cluster time and wall-clock time.
 //!
-//! Entries and object names use cluster time, which follows a jump of the leader's wall clock by
-//! only 0.1 s per second. Users think in wall-clock time, so the writer archives [`Sample`]s of
+//! Entries and object names use cluster time, which follows a jump of the leader's wall clock at
+//! only 0.1 s per second. Users specify wall-clock times, so the writer archives [`Sample`]s of
 //! both clocks, and readers interpolate between them.
 
 use std::time::SystemTime;
@@ -13,10 +13,10 @@ use crate::time::{moment, nanos};
 /// The change of the offset, in nanoseconds, at which the writer archives a sample. A larger change
 /// between two consecutive samples is therefore a jump.
 const STEP: u64 = 1_000_000_000;
-/// An offset that has shrunk below this many nanoseconds counts as zero.
+/// The offset, in nanoseconds, below which the clocks are considered in sync again.
 const SETTLED: u64 = STEP / 10;
 
-/// A simultaneous reading of both clocks, in nanoseconds since 1970.
+/// A simultaneous reading of both clocks, in nanoseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Sample {
     pub cluster: u64,
@@ -26,7 +26,7 @@ pub(crate) struct Sample {
 codec_struct! { Sample { cluster, wall } }
 
 impl Sample {
-    /// Reads both clocks, and repeats that if the thread was preempted in between.
+    /// Reads both clocks, and retries if the thread was preempted in between.
     pub fn read(cluster: impl Fn() -> u64, wall: fn() -> SystemTime) -> Self {
         loop {
             let (before, cluster, wall) = (nanos(wall()), cluster(), nanos(wall()));
@@ -73,7 +73,7 @@ fn saturate(value: i128) -> u64 {
     u64::try_from(value.max(0)).unwrap_or(u64::MAX)
 }
 
-/// Decides which samples the writer archives.
+/// A filter that selects the samples to archive.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Recorder {
     archived: Sample,
@@ -107,7 +107,7 @@ impl Recorder {
     }
 }
 
-/// The leader's wall clock over the course of one history.
+/// The leader's wall clock over the course of one timeline.
 #[derive(Clone, Debug)]
 pub struct WallClock {
     /// Ordered by cluster time, and never empty.
@@ -120,7 +120,7 @@ pub(crate) enum Translation {
     /// The time is before or after the range that was searched.
     Outside,
     Unique(u64),
-    /// The wall clock skipped or repeated the time. These cluster times could be meant.
+    /// The wall clock skipped or repeated the time. These are the candidate cluster times.
     Ambiguous(Vec<u64>),
 }
 
@@ -133,8 +133,8 @@ impl WallClock {
         Self { samples }
     }
 
-    /// Returns what the wall clock showed at a cluster time, such as
-    /// [`Entry::time`](little_raft::Context::time).
+    /// Returns the wall-clock time that corresponds to a cluster time, such as
+    /// [`Context::time`](little_raft::Context::time), in nanoseconds since the Unix epoch.
     pub fn at(&self, cluster: u64) -> SystemTime {
         moment(self.sample_at(cluster).wall)
     }
@@ -178,7 +178,8 @@ impl WallClock {
             }
         }
         let is_certain = !exact.is_empty() && uncertain.is_empty();
-        // A time that one jump skipped is still unique if the clock was set back and showed it.
+        // A time that one jump skipped is still unique if the clock was later set back and passed
+        // through it.
         let mut all = match exact.is_empty() && uncertain.is_empty() {
             true => skipped,
             false => [exact, uncertain].concat(),
@@ -251,7 +252,7 @@ mod tests {
             }
         }
 
-        /// Lets time pass, and returns the readings.
+        /// Advances the clocks, and returns the readings.
         fn run(&mut self, seconds: u64) -> Vec<Sample> {
             let tick = |_| {
                 let (wall, cluster) = (self.now.wall + TICK, self.now.cluster + TICK);
@@ -276,9 +277,9 @@ mod tests {
         fn assert_translates(&self, readings: &[Sample]) {
             for reading in readings {
                 let found = self.find(reading.wall);
-                let is_close = |it: u64| it.abs_diff(reading.cluster) <= 2 * SETTLED;
+                let is_close = |time: u64| time.abs_diff(reading.cluster) <= 2 * SETTLED;
                 assert!(
-                    matches!(found, Translation::Unique(it) if is_close(it)),
+                    matches!(found, Translation::Unique(time) if is_close(time)),
                     "{reading:?}: {found:?}"
                 );
             }

@@ -1,4 +1,4 @@
-//! The errors of an archive.
+//! The error type.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,64 +12,67 @@ use crate::{Contents, HistoryId};
 
 pub(crate) type Result<T, E = ArchiveError> = std::result::Result<T, E>;
 
-/// The fault of an object that the store doesn't have.
+/// The description of a missing object.
 pub(crate) const MISSING: &str = "is missing";
 
-/// The error of an archive.
+/// An error from an archive operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ArchiveError {
-    /// The URL names no store.
-    #[error("{url} can't be an archive: {reason}")]
+    /// The URL does not identify a supported object store.
+    #[error("invalid archive URL {url}: {reason}")]
     Url {
         /// The URL.
         url: String,
-        /// The fault in the URL, or in the variables for it.
+        /// The problem with the URL or with the related environment variables.
         reason: String,
     },
-    /// The key file can't be used.
-    #[error("the key file {} can't be used: {reason}", path.display())]
+    /// The key file is unreadable or invalid.
+    #[error("cannot use key file {}: {reason}", path.display())]
     KeyFile {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// The fault.
+        /// The cause.
         reason: String,
     },
-    /// The store can't be reached, or refuses.
-    #[error("the store of {url} fails: {reason}")]
+    /// The object store is unreachable or has rejected a request.
+    #[error("request to object store {url} failed: {reason}")]
     Store {
-        /// The archive.
+        /// The URL of the archive.
         url: String,
-        /// The store's own words.
+        /// The error message from the store.
         reason: String,
     },
-    /// The store overwrites an object although it was told not to. Two writers could then mix.
+    /// The store does not support conditional writes, so two writers could overwrite each other's
+    /// objects.
     #[error(
-        "the store of {0} has no conditional writes (If-None-Match); upgrade it, or choose another"
+        "object store {0} does not support conditional writes (If-None-Match); upgrade it or use \
+         another store"
     )]
     Unconditional(String),
-    /// The archive has another key, or none.
+    /// The key is missing or wrong, or a key was given for an unencrypted archive.
     #[error("{0}")]
     OtherKey(&'static str),
-    /// An object is missing, or is not as it was written.
-    #[error("the object {object} of the archive {what}")]
+    /// An object is missing or corrupt.
+    #[error("archive object {object} {what}")]
     Damaged {
-        /// Its name behind the archive's URL.
+        /// The object's name, relative to the archive URL.
         object: String,
-        /// The fault.
+        /// A description of the problem.
         what: String,
     },
-    /// An object has a valid checksum, but this version can't decode it.
+    /// An object has a valid checksum, but this version cannot decode it.
     #[error(
-        "the object {object} of the archive is intact but cannot be decoded: {reason}; it may have been written by another version"
+        "archive object {object} is intact but cannot be decoded: {reason}; it may have been \
+         written by another version"
     )]
     Unreadable {
-        /// Its name relative to the archive's URL.
+        /// The object's name, relative to the archive URL.
         object: String,
         /// The decoder's error.
         reason: String,
     },
-    /// A restore can't write the history of the new cluster.
+    /// A restore cannot create the timeline of the new cluster.
     #[error(
         "the archive is not writable: {0}; a restore records the new cluster in the archive, unless you pass --read-only"
     )]
@@ -77,34 +80,39 @@ pub enum ArchiveError {
     /// The state machine failed to load a snapshot.
     #[error("cannot load the snapshot {object}: {source}")]
     Snapshot {
-        /// The name of the object that describes the snapshot.
+        /// The name of the snapshot's manifest.
         object: String,
         /// The error.
         source: io::Error,
     },
-    /// The archive has no snapshot.
+    /// The archive contains no snapshot.
     #[error(
-        "nothing is archived at {0}; is that the URL that all members have? Then the leader's log says what fails"
+        "nothing is archived at {0}; check that all members use this URL, and check the leader's \
+         log for errors"
     )]
     Empty(String),
-    /// No history has the moment.
-    #[error("the archive doesn't have this moment: {0}; `archive list` shows what it has")]
-    NoSuchMoment(String),
-    /// Entries before the moment are missing.
+    /// No timeline contains the requested point in time.
     #[error(
-        "history {history} has a gap after '{}', {}; name a moment outside of the gap",
+        "point in time not found in the archive: {0}; run `archive list` to see what can be \
+         restored"
+    )]
+    NoSuchMoment(String),
+    /// Entries before the requested point in time are missing.
+    #[error(
+        "timeline {history} has a gap after '{}' {}; choose a point in time outside the gap",
         Utc(*after),
-        until.map_or("and no snapshot behind it".into(), |time| format!("and goes on at '{}'", Utc::after(time)))
+        until.map_or("and no later snapshot".into(), |time| format!("and resumes at '{}'", Utc::after(time)))
     )]
     Gap {
-        /// The history.
+        /// The id of the timeline.
         history: HistoryId,
-        /// The last moment before the gap.
+        /// The last restorable time before the gap.
         after: SystemTime,
-        /// The first moment behind the gap, if there is one.
+        /// The first restorable time after the gap, if any.
         until: Option<SystemTime>,
     },
-    /// Entries are missing before the next revision, so the last state of this one is unknown.
+    /// Entries are missing before the next revision, so the final state of this revision is
+    /// unknown.
     #[error(
         "the archive may lack the last changes of revision {revision}, for example to permissions; \
          for its last archived state, use --from-history {history} --at-cluster-time {} ({cause})",
@@ -114,64 +122,71 @@ pub enum ArchiveError {
     IncompleteRevision {
         /// The revision.
         revision: u64,
-        /// The history.
+        /// The id of the timeline.
         history: HistoryId,
         /// The last [cluster time](crate::Moment::ClusterTime) before the missing entries.
         cluster_time: SystemTime,
-        /// The gap or the corrupted object.
+        /// The gap or the corrupt object.
         cause: Box<Self>,
     },
-    /// More than one history could be meant. The error lists them.
+    /// More than one timeline matches. The error lists the candidates.
     #[error(
-        "more than one history could be meant; choose one with --from-history:\n{}",
+        "more than one timeline matches; choose one with --from-history:\n{}",
         .0.to_string().trim_end()
     )]
     Ambiguous(Contents),
     /// The leader's wall clock jumped, so that it skipped or repeated the requested time.
     #[error(
-        "the time is ambiguous in history {history}, because the leader's clock skipped or repeated it; use --at-cluster-time with {}",
+        "the time is ambiguous in timeline {history}, because the leader's clock skipped or \
+         repeated it; use --at-cluster-time with {}",
         Vec::from_iter(cluster_times.iter().map(|time| format!("'{}'", Utc(*time)))).join(" or ")
     )]
     AmbiguousTime {
-        /// The history.
+        /// The id of the timeline.
         history: HistoryId,
-        /// The [cluster times](crate::Moment::ClusterTime) that could be meant.
+        /// The candidate [cluster times](crate::Moment::ClusterTime).
         cluster_times: Vec<SystemTime>,
     },
-    /// The archive has no such history.
-    #[error("the archive has no history {0}; `archive list` shows those that it has")]
-    NoSuchHistory(HistoryId),
-    /// The history was not opened by a restore.
+    /// The timeline does not exist.
     #[error(
-        "history {0} began with no restore, so no member can be restored for it; to go back to a moment in it, use --from-history"
+        "timeline {0} not found in the archive; run `archive list` to see the available timelines"
+    )]
+    NoSuchHistory(HistoryId),
+    /// The timeline was not created by a restore.
+    #[error(
+        "timeline {0} was not created by a restore, so no member can be restored into it; to \
+         restore a point in time from it, use --from-history"
     )]
     NotRestored(HistoryId),
-    /// The history was opened for another group.
+    /// The timeline was created for a different cluster.
     #[error(
-        "history {0} was opened for other members, or for another cluster token; give each member the same"
+        "timeline {0} was created for different members or a different cluster token; use the \
+         same values for every member"
     )]
     OtherMembers(HistoryId),
-    /// Another member of this group was restored already.
+    /// Another member of this cluster has already been restored.
     #[error(
-        "another of these members was restored to '{time}' already, and has opened history {0}: restore this one with `--history {0}` \
-         in place of the moment; to choose another moment, begin again with that member, or give all another cluster token",
+        "another member has already been restored to '{time}' and created timeline {0}; restore \
+         this member with `--history {0}` instead of a point in time; to use a different point in \
+         time, start over with that member or use a new cluster token for all members",
         time = Utc(*.1)
     )]
     Opened(HistoryId, SystemTime),
-    /// The state machine fails in a replay.
-    #[error("the archived entries can't be applied: {0}")]
+    /// The state machine failed during a replay.
+    #[error("cannot apply the archived entries: {0}")]
     Replay(io::Error),
-    /// The directory of a restored replica can't be made.
+    /// The data directory of a restored replica cannot be created.
     #[error(transparent)]
     Directory(#[from] RecoverError),
-    /// The replica cannot export entries or a snapshot, or confirm what is committed.
+    /// The replica cannot export entries or a snapshot, or a read barrier has failed.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The writer has to look at the archive again, and goes on from what it finds.
+    /// The operation was interrupted. The writer rereads the archive and resumes from its current
+    /// state.
     #[error("{0}")]
     Interrupted(&'static str),
-    /// The system refuses a thread, randomness, or a file.
-    #[error("the system refuses: {0}")]
+    /// The operating system failed to provide a thread, random bytes or a file.
+    #[error("system error: {0}")]
     System(#[from] io::Error),
 }
 

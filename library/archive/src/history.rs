@@ -1,4 +1,5 @@
-//! Each group writes a history of its own. So what a restored group writes never mixes with what its origin wrote after that moment.
+//! Timelines. Each cluster writes its own timeline, so that the writes of a restored cluster never
+//! mix with later writes of its source cluster.
 
 use std::time::SystemTime;
 
@@ -12,29 +13,29 @@ use crate::names::{HISTORIES, HistoryId, SnapshotName};
 use crate::seal::random;
 use crate::time::{moment, nanos};
 
-/// The object with which a history is opened. It never changes, and each segment has a copy.
+/// The record that creates a timeline. It is immutable, and every segment contains a copy.
 #[derive(Clone, Debug)]
 pub(crate) struct History {
-    /// Histories are numbered in the order in which they were opened.
+    /// The sequence number, which reflects the order in which timelines were created.
     pub number: u64,
     pub id: HistoryId,
-    /// The id of the cluster that writes it.
+    /// The id of the cluster that writes the timeline.
     pub cluster: u64,
     pub opened: u64,
-    /// The revision with which it begins, or zero if that is not known.
+    /// The initial revision, or 0 if it is unknown.
     pub revision: u64,
-    /// Its origin, if a restore has opened it.
+    /// The origin, if the timeline was created by a restore.
     pub origin: Option<Origin>,
 }
 
-/// All that the members of a restored group must have in common.
+/// The parameters of a restore, which must be the same for all members of the restored cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
     pub history: HistoryId,
     pub snapshot: SnapshotName,
     /// The last entry that was replayed.
     pub index: u64,
-    /// The moment that this entry stands for.
+    /// The point in time that this entry corresponds to.
     pub time: u64,
     /// A hash of the token and the members.
     pub members: u64,
@@ -47,17 +48,19 @@ codec_struct! {
     Origin { history, snapshot, index, time, members, first }
 }
 
-/// A history that was opened for a restored or recovered group.
+/// A new timeline for a restored or recovered cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Branch {
-    /// Its id. The number in it must become the id of the new cluster.
+    /// The id of the timeline, which must also be used as the id of the new cluster.
     pub id: HistoryId,
-    /// The revision with which the group must go on. It is above those of all other histories.
+    /// The revision at which the new cluster must start. It is higher than those of all other
+    /// timelines.
     pub revision: u64,
 }
 
 impl History {
-    /// Describes the history that comes after these, for a cluster that gets its id from it.
+    /// Returns the record of the timeline that follows `histories`. Its random id is also its
+    /// cluster id.
     pub fn after(histories: &[Self]) -> Result<Self> {
         let id = u64::from_le_bytes(random()?);
         Ok(Self {
@@ -85,13 +88,14 @@ fn path(number: u64) -> String {
 }
 
 impl Bucket {
-    /// Returns all histories, oldest first. If the record of one is lost, for example to a lifecycle
-    /// rule of the bucket, the copy in its last segment is used.
+    /// Returns all timelines, oldest first. If a timeline's record is lost, for example to a bucket
+    /// lifecycle rule, the copy in its last segment is used.
     pub fn histories(&self) -> Result<Vec<History>> {
         let numbers = self.names(HISTORIES, |name| name.parse().ok())?;
         let read = |number| match self.read(&path(number)) {
             Err(ArchiveError::Damaged { object, what }) if what != crate::error::MISSING => {
-                let advice = "nobody can tell which history it names; remove it to go on without that history";
+                let advice = "its timeline cannot be identified; remove the object to continue without \
+                     that timeline";
                 Err(ArchiveError::damaged(&object, format!("{what}; {advice}")))
             }
             read => read,
@@ -112,7 +116,7 @@ impl Bucket {
         }
     }
 
-    /// Returns the histories that have segments but are not among `recorded`.
+    /// Returns the timelines that have segments but are not in `recorded`.
     fn unrecorded(&self, recorded: &[History]) -> Result<Vec<History>> {
         let folders = self.folders("")?;
         let ids = folders.iter().filter_map(|folder| folder.parse::<HistoryId>().ok());
@@ -121,14 +125,16 @@ impl Bucket {
         ends.map(|end| Ok(end?.history)).collect()
     }
 
-    /// Opens a history whose revisions begin `headroom` above `revision`, and above those of all other histories.
+    /// Creates a timeline whose revisions start `headroom` above both `revision` and the revisions
+    /// of all other timelines.
     pub fn open_history(
         &self,
         origin: Option<Origin>,
         revision: u64,
         headroom: u64,
     ) -> Result<Branch> {
-        // Of two who do this at once, only one creates the next number. The other one then sees that history's revision.
+        // If two callers race, only one creates the next number. The other retries, and then sees
+        // that timeline's revision.
         loop {
             let (histories, mut highest) = (self.histories()?, revision);
             if let Some(origin) = &origin {
@@ -152,8 +158,8 @@ impl Bucket {
         }
     }
 
-    /// Fails if another member of the same group has opened the newest history for it, and that group hasn't run yet. Two histories would
-    /// make two clusters that refuse each other.
+    /// Fails if another member has already created a timeline for the same cluster, and that
+    /// cluster has not run yet. Two timelines would result in two clusters that reject each other.
     fn check_first(&self, origin: &Origin, histories: &[History]) -> Result<()> {
         let mut restored = histories
             .iter()
@@ -168,13 +174,15 @@ impl Bucket {
 }
 
 impl Archive {
-    /// Opens a history for a group that is about to be [recovered](little_raft_tools::recover::recover_group). Its revisions begin `headroom` above
-    /// `revision`, and above those of all other histories.
+    /// Creates a timeline for a cluster that is about to be
+    /// [recovered](little_raft_tools::recover::recover_group). Its revisions start `headroom` above
+    /// both `revision` and the revisions of all other timelines.
     ///
-    /// A group without revisions needn't call this. Its [`Archiver`](crate::Archiver) opens a history by itself.
+    /// A cluster without revisions does not need to call this, because its
+    /// [`Archiver`](crate::Archiver) creates a timeline automatically.
     ///
     /// # Errors
-    /// If the store fails, or has another key.
+    /// Returns an error if a request to the store fails or the key is wrong.
     pub fn open_history(&self, revision: u64, headroom: u64) -> Result<Branch> {
         self.bucket.open_history(None, revision, headroom)
     }

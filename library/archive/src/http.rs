@@ -17,7 +17,7 @@ use object_store::{ClientConfigKey, ClientOptions};
 
 use crate::request::Attempt;
 
-/// An upload reports progress after each chunk of this size.
+/// The number of bytes after which an upload reports progress.
 const CHUNK_BYTES: usize = 16 << 10;
 
 #[derive(Debug)]
@@ -26,7 +26,8 @@ pub(crate) struct Connector;
 #[derive(Debug)]
 struct Client {
     inner: reqwest::Client,
-    /// Until the server has responded once, a connection failure suggests a wrong endpoint.
+    /// Whether the server has ever responded. Until it has, a connection failure suggests a wrong
+    /// endpoint.
     has_responded: AtomicBool,
 }
 
@@ -45,10 +46,10 @@ impl HttpConnector for Connector {
 }
 
 fn build(options: &ClientOptions) -> reqwest::Result<reqwest::Client> {
-    // If the application has installed a provider already, that one is used.
+    // If the application has already installed a provider, that one is used.
     #[expect(
         deprecated,
-        reason = "`ARCHITECTURE.md` says why the provider is `ring`"
+        reason = "the project uses `ring` as its only crypto provider"
     )]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let option = |key| options.get_config_value(&key).unwrap_or_default();
@@ -121,7 +122,7 @@ fn is_transient(status: StatusCode) -> bool {
 }
 
 fn convert(error: reqwest::Error) -> HttpError {
-    // `object_store` retries the first kind at once, which covers a stale pooled connection.
+    // `object_store` retries `Request` errors immediately, which handles a stale pooled connection.
     let kind = match error.is_request() {
         true => HttpErrorKind::Request,
         false => HttpErrorKind::Unknown,

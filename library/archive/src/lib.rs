@@ -1,15 +1,22 @@
-//! Keeps the past of a Little Raft group in an object store, and brings back any moment of it. It works for every state machine: a snapshot
-//! and the entries after it are all there is, and each entry has its time.
+//! Continuous archiving and point-in-time recovery for Little Raft.
 //!
-//! - [`Archive::write`] archives a running group.
-//! - [`Archive::replay`] brings a new state machine to a [`Moment`], and [`Past::restore`] begins a new group there.
-//! - [`Archive::contents`] says which moments there are.
+//! The leader uploads snapshots and log entries to an object store. Every entry has a timestamp, so
+//! replaying the entries after a snapshot reconstructs the state at any point in time. This works
+//! for any state machine.
 //!
-//! `library/examples/archive.rs` is a whole program.
+//! - [`Archive::write`] archives a running cluster.
+//! - [`Archive::replay`] replays a new state machine up to a [`Moment`], and [`Past::restore`]
+//!   creates a new cluster from the result.
+//! - [`Archive::contents`] lists the time ranges that can be restored.
 //!
-//! All functions block. The crate has a runtime of its own for the store, so a program needs none.
+//! Each cluster writes its own *timeline*, and a restored cluster starts a new one. See
+//! `library/examples/archive.rs` for a complete program.
 //!
-//! To read the source, begin with `FORMAT.md`. Then `write/writer.rs` adds to an archive, and `read/replay.rs` goes back to a moment.
+//! All functions are blocking. The crate uses an internal async runtime for the object store, so
+//! the application does not need one.
+//!
+//! To read the source, start with `FORMAT.md`, followed by `write/writer.rs` for archiving and
+//! `read/replay.rs` for recovery.
 
 #[cfg(feature = "clap")]
 pub mod args;
@@ -52,30 +59,31 @@ pub use crate::seal::Key;
 pub use crate::work_dir::WorkDir;
 pub use crate::write::{Archiver, Settings, Status};
 
-/// A place in an object store. Cheap to clone.
+/// A handle to an archive in an object store. It is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Archive {
     bucket: Bucket,
-    /// The only history in which moments are looked for.
+    /// The timeline to which lookups are restricted.
     only: Option<HistoryId>,
-    /// The only cluster in whose past moments are looked for.
+    /// The cluster to whose timelines lookups are restricted.
     cluster: Option<u64>,
-    /// Only the snapshots before this one are used.
+    /// An exclusive upper bound on the snapshots that a replay may use.
     before: Option<SnapshotName>,
-    /// The time from which the newest moment is replayed.
+    /// The time from which a replay to the newest state starts.
     since: Option<SystemTime>,
     /// The wall clock, which tests replace.
     wall: fn() -> SystemTime,
 }
 
 impl Archive {
-    /// Names an archive: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or a directory. This doesn't ask the store yet.
+    /// Opens the archive at `url`, which is `s3://bucket/prefix`, `gs://bucket/prefix`,
+    /// `az://container/prefix` or a directory. This does not contact the store.
     ///
-    /// Credentials and the endpoint come from the usual variables, such as `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_REGION` and
-    /// `AWS_ENDPOINT_URL`.
+    /// Credentials and the endpoint are read from the standard environment variables, such as
+    /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_REGION` and `AWS_ENDPOINT_URL`.
     ///
     /// # Errors
-    /// If the URL or a variable can't be used.
+    /// Returns an error if the URL or an environment variable is invalid.
     pub fn open(url: &str) -> Result<Self, ArchiveError> {
         let (store, directory) = url::store(url)?;
         let mut bucket = Bucket::new(store, url, directory.clone())?;
@@ -85,10 +93,11 @@ impl Archive {
         Ok(Self::whole(bucket))
     }
 
-    /// Uses the whole of a store of your own. It must be able to create an object only if there is none of that name.
+    /// Opens an archive at the root of a custom object store, which must support conditional writes
+    /// (create if absent).
     ///
     /// # Errors
-    /// If no thread can be started.
+    /// Returns an error if a thread cannot be spawned.
     pub fn in_store(store: Arc<dyn ObjectStore>) -> Result<Self, ArchiveError> {
         let name = store.to_string();
         Bucket::new(store, &name, None).map(Self::whole)
@@ -105,33 +114,37 @@ impl Archive {
         }
     }
 
-    /// Encrypts all objects with this key. An archive has one key for ever, or none.
+    /// Encrypts all objects with `key`. The key of an existing archive cannot be added, changed or
+    /// removed.
     pub fn with_key(mut self, key: Key) -> Self {
         self.bucket.key = Some(key);
         self
     }
 
-    /// Looks for moments in this history only. That is required if more than one could be meant.
+    /// Restricts lookups to one timeline. This is required if more than one matches a recovery
+    /// target.
     pub fn in_history(mut self, id: HistoryId) -> Self {
         self.only = Some(id);
         self
     }
 
-    /// Looks for moments in the past of this cluster only. For a time before it was restored, that is the past of its origin.
+    /// Restricts lookups to the timelines of one cluster. For a time before that cluster was
+    /// restored, its source cluster is used instead.
     pub fn of_cluster(mut self, id: u64) -> Self {
         self.cluster = Some(id);
         self
     }
 
-    /// Replays the [newest](Moment::Newest) moment from a snapshot before this time, or from the first one since the last gap. So a machine can look
-    /// at all commands since then.
+    /// Starts a replay to the [newest](Moment::Newest) state from a snapshot before `time`, or from
+    /// the first snapshot after the last gap if that is later. The state machine then observes all
+    /// commands since that snapshot.
     pub fn since(mut self, time: SystemTime) -> Self {
         self.since = Some(time);
         self
     }
 
-    /// Replays from a snapshot before the one that has led to `past`, in the same history. That helps if the machine finds its state
-    /// damaged after a replay.
+    /// Restricts replays to the timeline of `past`, and to snapshots older than the one it used.
+    /// Use this if the state turns out to be corrupt after a replay.
     pub fn before_snapshot_of<M>(mut self, past: &Past<M>) -> Self {
         self.before = Some(past.snapshot);
         self.in_history(past.history)

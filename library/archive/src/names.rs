@@ -1,4 +1,5 @@
-//! The names of objects. They show the day to a person, and tell a reader all that it needs to choose objects.
+//! Object names. They contain a human-readable date, and everything that a reader needs to select
+//! objects.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,29 +10,31 @@ use little_raft_core::codec_struct;
 use crate::clock::Sample;
 use crate::time::calendar;
 
-/// The folder that has one object for each history.
+/// The directory that contains one record per timeline.
 pub(crate) const HISTORIES: &str = "histories";
 const TIME: &str = "%FT%H%M%S%.9fZ";
 
-/// The name of a history: of all that one group has written. It is random, and is written as 16 hexadecimal digits.
+/// The id of a timeline, which contains everything that one cluster has archived. It is random, and
+/// is displayed as 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HistoryId(pub u64);
 
-/// A segment's name follows from the segment before it. So two writers that both want to go on choose the same, and only one can create it.
+/// The name of a segment, which is derived from the previous segment. Two competing writers
+/// therefore choose the same name, and only one can create it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SegmentName {
     pub number: u64,
-    /// The time at which the segment before it ends.
+    /// The time at which the previous segment ends.
     pub from: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SnapshotName {
-    /// The first moment that can be restored from the snapshot.
+    /// The earliest time that can be restored from the snapshot.
     pub time: u64,
-    /// The number of the segment with which a replay begins.
+    /// The number of the first segment to replay.
     pub segment: u64,
-    /// The state machine's revision at that moment.
+    /// The state machine's revision at that time.
     pub revision: u64,
 }
 
@@ -58,7 +61,7 @@ impl HistoryId {
         format!("{self}/parts")
     }
 
-    /// The folder with the parts of the snapshot that was begun at this time.
+    /// Returns the directory for the parts of the snapshot whose upload started at `begun`.
     pub(crate) fn parts_of(self, begun: u64) -> String {
         format!("{}/{}", self.parts(), calendar(begun).format(TIME))
     }
@@ -75,15 +78,15 @@ impl FromStr for HistoryId {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let id = u64::from_str_radix(text, 16).map(Self);
-        id.map_err(|_| "a history has 16 hexadecimal digits, as `archive list` shows them")
+        id.map_err(|_| "expected a timeline ID of 16 hexadecimal digits, as shown by `archive list`")
     }
 }
 
 impl SegmentName {
-    /// The first segment of a history. Nothing is before it, so it has no time.
+    /// The first segment of a timeline, which has no predecessor and therefore no start time.
     pub const BEGIN: Self = Self { number: 0, from: 0 };
 
-    /// The folder of its hour.
+    /// Returns the directory for the segment's hour.
     pub fn folder(self, history: HistoryId) -> String {
         format!("{}/{}", history.log(), calendar(self.from).format("%F/%H"))
     }

@@ -1,4 +1,4 @@
-//! The timeout and the retries of one request to the store.
+//! Timeouts and retries for a request to the object store.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -11,14 +11,14 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::instrument::WithSubscriber;
 use tracing::subscriber::NoSubscriber;
 
-/// The longest error message of a store, in characters. Some stores repeat the whole request.
+/// The length limit of a store's error message, in characters. Some stores echo the whole request.
 const REASON_CHARS_MAX: usize = 400;
-/// The first and the longest backoff.
+/// The initial and maximum backoff.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
-/// The most bytes of an upload that the socket buffers of both ends are assumed to hold.
+/// The maximum number of bytes that the socket buffers on both ends are assumed to hold.
 const BUFFERED_MAX: usize = 8 << 20;
-/// The slowest supported link transfers this many buffered bytes per idle timeout.
+/// The number of buffered bytes that the slowest supported link transfers per idle timeout.
 const BYTES_PER_TIMEOUT: usize = 512 << 10;
 
 tokio::task_local! {
@@ -28,9 +28,9 @@ tokio::task_local! {
 /// The limits of a request. Its total duration is unlimited, because the link may be slow.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeouts {
-    /// An attempt fails if it transfers nothing for this long.
+    /// The time without progress after which an attempt fails.
     pub idle: Duration,
-    /// Transient failures are retried for this long after the first one.
+    /// How long transient failures are retried, measured from the first one.
     pub retry: Duration,
 }
 
@@ -46,7 +46,7 @@ impl Timeouts {
         idle: Duration::from_secs(60),
         retry: Duration::from_secs(120),
     };
-    /// For directories and custom stores, whose uploads report no progress.
+    /// The timeouts for directories and custom stores, whose uploads report no progress.
     pub const OTHER: Self = Self {
         idle: Duration::from_secs(300),
         retry: Duration::ZERO,
@@ -113,8 +113,9 @@ impl Attempt {
         request: impl Future<Output = object_store::Result<T>>,
         idle: Duration,
     ) -> Result<T, String> {
-        // `object_store` logs each of its own retries, and panics on credentials that are not
-        // valid in an HTTP header. Those from files and metadata services can't be checked earlier.
+        // `object_store` logs each of its own retries, and panics on credentials that are not valid
+        // in an HTTP header. Credentials from files and metadata services cannot be checked in
+        // advance.
         let request = AssertUnwindSafe(request.with_subscriber(NoSubscriber::default()));
         let mut request = pin!(ATTEMPT.scope(self.clone(), request.catch_unwind()));
         while Instant::now() < self.deadline(idle) {
@@ -128,7 +129,7 @@ impl Attempt {
     }
 }
 
-/// Returns the words of an error in one line, with its first cause, and with advice where the words give none.
+/// Formats an error on one line, with its root cause and a hint for authentication failures.
 pub(crate) fn explain(error: &(dyn std::error::Error + 'static)) -> String {
     let whole = error.to_string();
     let words = whole.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -141,12 +142,13 @@ pub(crate) fn explain(error: &(dyn std::error::Error + 'static)) -> String {
     {
         text += &format!(": {cause}");
     }
-    // Without credentials, the client asks the cloud's own machine for some, at this address.
+    // Without credentials, the client queries the cloud metadata service at this address.
     if ["169.254.169.254", "403 Forbidden", "401 Unauthorized"]
         .iter()
         .any(|marker| whole.contains(marker))
     {
-        text += "; are the credentials set, and right? For S3, they are AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+        text += "; check that the credentials are set and valid (for S3: AWS_ACCESS_KEY_ID and \
+             AWS_SECRET_ACCESS_KEY)";
     }
     text
 }

@@ -1,4 +1,5 @@
-//! The bytes of an object: compressed, perhaps encrypted, and with a checksum. `FORMAT.md` has the layout.
+//! The object encoding: compression, optional encryption and a checksum. See `FORMAT.md` for the
+//! layout.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -16,46 +17,50 @@ const PLAIN: &[u8; 5] = b"LRA3p";
 const ENCRYPTED: &[u8; 5] = b"LRA3e";
 const SALT_BYTES: usize = 32;
 const KEY_BYTES_MIN: usize = 32;
-/// The most bytes of an unpacked object (rule 11). A segment has some MiB, and one command more.
+/// The size limit of a decompressed object, which prevents unbounded allocation. A segment holds a
+/// few MiB plus one command.
 const UNPACKED_BYTES_MAX: u64 = 1 << 30;
-/// zstd's quickest usual level: the leader has other work.
+/// The fastest standard zstd level, which limits CPU usage on the leader.
 const LEVEL: i32 = 1;
 
-const NEEDS_KEY: &str = "the archive is encrypted; name its key with --archive-key-file";
-const WRONG_KEY: &str = "the archive is encrypted with another key, or somebody has changed it; a new key needs a new prefix";
-const HAS_NO_KEY: &str = "the archive is not encrypted; leave the key out, or name a new prefix for an encrypted archive";
+const NEEDS_KEY: &str = "the archive is encrypted; pass its key with --archive-key-file";
+const WRONG_KEY: &str = "the archive is encrypted with another key, or has been tampered with; a new key requires \
+     a new prefix";
+const HAS_NO_KEY: &str = "the archive is not encrypted; omit the key, or use a new prefix for an encrypted archive";
 
-/// The secret with which an archive is encrypted.
+/// The secret key that encrypts an archive.
 #[derive(Clone)]
 pub struct Key(Arc<[u8]>);
 
 impl Key {
-    /// Reads a file with at least 32 random bytes or characters, such as `openssl rand -hex 32` prints. White space around them doesn't count.
+    /// Reads a key from a file that contains at least 32 random bytes or characters, such as the
+    /// output of `openssl rand -hex 32`. Leading and trailing whitespace is ignored.
     ///
     /// # Errors
-    /// If the file can't be read, or is too short.
+    /// Returns an error if the file cannot be read or is too short.
     pub fn read(path: impl AsRef<Path>) -> Result<Self> {
         let unusable = |reason| ArchiveError::KeyFile {
             path: path.as_ref().into(),
             reason,
         };
         let secret = fs::read(&path).map_err(|error| unusable(error.to_string()))?;
-        let too_short = "it has fewer than 32 bytes; make one with `openssl rand -hex 32`";
+        let too_short = "the key has fewer than 32 bytes; generate one with `openssl rand -hex 32`";
         Self::new(secret.trim_ascii()).ok_or_else(|| unusable(too_short.into()))
     }
 
-    /// Takes at least 32 random bytes. Returns `None` for fewer.
+    /// Creates a key from at least 32 random bytes. Returns `None` if `secret` is shorter.
     pub fn new(secret: &[u8]) -> Option<Self> {
         (secret.len() >= KEY_BYTES_MIN).then(|| Self(secret.into()))
     }
 
-    /// Each object has a key of its own, which is used once. So the nonce may be the same for all. The object's name goes into the key, so
-    /// nobody can put one object in the place of another.
+    /// Derives the key for one object. Each key is used only once, so the nonce can be constant.
+    /// The object's name is part of the derivation, which prevents substituting one object for
+    /// another.
     fn for_object(&self, salt: &[u8], name: &str) -> (LessSafeKey, Nonce) {
         let secret = Salt::new(HKDF_SHA256, salt).extract(&self.0);
         let info = [ENCRYPTED, name.as_bytes()];
         let key = secret.expand(&info, &CHACHA20_POLY1305);
-        let key = UnboundKey::from(key.expect("one key is not too long for HKDF"));
+        let key = UnboundKey::from(key.expect("key length should be within the HKDF limit"));
         (LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12]))
     }
 }
@@ -69,7 +74,7 @@ impl fmt::Debug for Key {
 pub(crate) fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map_err(|_| io::Error::other("there is no randomness"))?;
+    filled.map_err(|_| io::Error::other("cannot obtain random bytes"))?;
     Ok(bytes)
 }
 
@@ -81,7 +86,7 @@ pub(crate) fn seal(key: Option<&Key>, name: &str, content: &[u8]) -> io::Result<
             let salt = random::<SALT_BYTES>()?;
             let (key, nonce) = key.for_object(&salt, name);
             let sealed = key.seal_in_place_append_tag(nonce, Aad::empty(), &mut packed);
-            sealed.map_err(|_| io::Error::other("an object is too large"))?;
+            sealed.map_err(|_| io::Error::other("object is too large to encrypt"))?;
             [ENCRYPTED, &salt[..], &packed].concat()
         }
     };
@@ -94,14 +99,14 @@ pub(crate) fn unseal(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Byt
     let whole = object
         .split_last_chunk()
         .filter(|(rest, sum)| checksum(name, rest) == **sum);
-    let (rest, _) = whole.ok_or_else(|| damaged("is damaged: its checksum differs"))?;
+    let (rest, _) = whole.ok_or_else(|| damaged("is corrupt: checksum mismatch"))?;
     let unpacked = match (rest.split_first_chunk(), key) {
         (Some((PLAIN, packed)), None) => unpack(packed),
         (Some((ENCRYPTED, sealed)), Some(key)) => {
             unpack(&decrypt(key, name, sealed).ok_or(ArchiveError::OtherKey(WRONG_KEY))?)
         }
         (Some((ENCRYPTED, _)), None) => return Err(ArchiveError::OtherKey(NEEDS_KEY)),
-        // Otherwise anybody who may write to the store could forge objects.
+        // Otherwise, anyone with write access to the store could forge objects.
         (Some((PLAIN, _)), Some(_)) => return Err(ArchiveError::OtherKey(HAS_NO_KEY)),
         _ => return Err(ArchiveError::unreadable(name, "unknown format")),
     };
@@ -140,8 +145,8 @@ mod tests {
     fn each_flipped_bit_each_lost_end_and_another_name_are_noticed() {
         for key in [None, Key::new(&[1; 32])] {
             let open = |name, object: &[u8]| unseal(key.as_ref(), name, object);
-            let object = seal(key.as_ref(), "name", CONTENT).expect("it is sealed");
-            assert_eq!(open("name", &object).expect("it is whole"), CONTENT);
+            let object = seal(key.as_ref(), "name", CONTENT).expect("sealing should succeed");
+            assert_eq!(open("name", &object).expect("object should be intact"), CONTENT);
             assert!(open("other", &object).is_err());
             for bit in 0..object.len() * 8 {
                 let mut damaged = object.to_vec();
@@ -165,8 +170,8 @@ mod tests {
     #[test]
     fn only_its_key_opens_an_object_and_only_under_its_name() {
         let (key, other) = (Key::new(&[1; 32]), Key::new(&[2; 32]));
-        let object = seal(key.as_ref(), "name", CONTENT).expect("it is sealed");
-        let plain = seal(None, "name", CONTENT).expect("it is sealed");
+        let object = seal(key.as_ref(), "name", CONTENT).expect("sealing should succeed");
+        let plain = seal(None, "name", CONTENT).expect("sealing should succeed");
         let shows = |object: &[u8]| object.windows(6).any(|window| window == b"secret");
         assert!(shows(&plain) && !shows(&object));
         let rest = &object[..object.len() - 4];

@@ -1,4 +1,5 @@
-//! The log of a history is a chain of segments. Each has the entries of about half a second.
+//! Segments. The log of a timeline is a chain of segments, each with about half a second of
+//! entries.
 
 use little_raft::raw::Position;
 use little_raft::storage::Entry;
@@ -14,28 +15,31 @@ pub(crate) struct Segment {
     pub entries: Vec<Entry>,
 }
 
-/// The state of a chain after one of its segments. The next writer goes on from it.
+/// The state of the chain after a segment, from which the next writer resumes.
 #[derive(Clone, Debug)]
 pub(crate) struct End {
     /// The name of this segment.
     pub name: SegmentName,
-    /// The number of the first segment since the last gap. If that is a later one, this segment only marks a gap.
+    /// The number of the first segment since the last gap. If it is higher than this segment's
+    /// number, this segment only marks a gap.
     pub run: u64,
-    /// The run has every command that was acknowledged before this time.
+    /// The time up to which the run contains every acknowledged command.
     pub until: u64,
-    /// The position and the time of the last entry. A writer knows its own group's history by them.
+    /// The position and time of the last entry, by which a writer recognizes its cluster's
+    /// timeline.
     pub last: (Position, u64),
-    /// The ids of the members' data directories. They tell two groups apart that were started with the same settings.
+    /// The ids of the members' data directories, which distinguish clusters that were started with
+    /// the same settings.
     pub directories: Vec<u64>,
-    /// The state machine's revision after the last entry, or a little later.
+    /// The state machine's revision after the last entry, or slightly later.
     pub revision: u64,
-    /// For how many nanoseconds the writer wants moments to be kept.
+    /// The writer's retention period, in nanoseconds.
     pub retention: u64,
-    /// The nanoseconds after which the writer adds a segment even if the cluster is idle.
+    /// The interval at which the writer adds a segment while the cluster is idle, in nanoseconds.
     pub idle_interval: u64,
     /// The writer's latest reading of both clocks.
     pub clock: Sample,
-    /// A copy of the history's record, so that the history outlives that object.
+    /// A copy of the timeline's record, so that the timeline survives the loss of that object.
     pub history: History,
 }
 
@@ -49,7 +53,8 @@ impl End {
         self.run > self.name.number
     }
 
-    /// The name of the next segment. One number is left out after a gap. So the names alone show gaps and lost segments alike.
+    /// Returns the name of the next segment. A number is skipped after a gap, so that names alone
+    /// reveal both gaps and lost segments.
     pub fn next(&self) -> SegmentName {
         SegmentName {
             number: self.run.max(self.name.number + 1),
@@ -57,7 +62,7 @@ impl End {
         }
     }
 
-    /// The last moment that can be restored from the segments up to this one.
+    /// Returns the latest time that can be restored from the segments up to this one.
     pub fn restorable_until(&self) -> u64 {
         match self.is_gap() {
             true => self.name.from,

@@ -1,4 +1,4 @@
-//! A snapshot is stored in parts. One more object describes it, and is written last.
+//! Snapshots, which are stored in parts. A manifest describes each snapshot, and is written last.
 
 use std::io::{self, Read, Write};
 
@@ -10,17 +10,17 @@ use little_raft_core::codec_struct;
 use crate::bucket::Bucket;
 use crate::names::{HistoryId, SegmentName};
 
-/// The bytes of a part before it is compressed.
+/// The uncompressed size of a part.
 const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 8 << 20 };
 
-/// The description of a snapshot.
+/// The metadata of a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Manifest {
     /// The last entry that the snapshot covers.
     pub position: Position,
-    /// The segment with which a replay begins.
+    /// The first segment to replay.
     pub first: SegmentName,
-    /// The time at which the upload began. It names the folder of the parts.
+    /// The time at which the upload started, which names the directory of the parts.
     pub begun: u64,
     /// The number of parts.
     pub parts: u64,
@@ -46,7 +46,7 @@ impl Parts {
         }
     }
 
-    /// Stores a snapshot, and returns the number of its parts.
+    /// Uploads a snapshot, and returns the number of parts.
     pub fn upload<V: Snapshot>(self, mut snapshot: ExportedSnapshot<V>) -> io::Result<u64> {
         let mut upload = Upload {
             parts: self,
@@ -58,7 +58,7 @@ impl Parts {
             folder,
             next,
         } = upload.parts;
-        // If the parts can't be removed now, they go with the other old objects.
+        // If this deletion fails, pruning removes the parts later.
         stored.inspect_err(|_| drop(bucket.delete_folder(&folder)))?;
         Ok(next)
     }

@@ -1,4 +1,4 @@
-//! Moments as people write and read them.
+//! Parsing and formatting of points in time.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -6,20 +6,22 @@ use std::time::{Duration, SystemTime};
 use chrono::{DateTime, NaiveDateTime};
 
 const ADVICE: &str =
-    "write it like '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00', or '10m ago'";
+    "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00' or '10m \
+     ago'";
 use little_raft::Replica;
 use little_raft::internals::to_unix_nanos;
 use little_raft::raw::RawStateMachine;
 
-/// Returns the cluster's time at this replica, in nanoseconds since 1970.
+/// Returns the cluster time on this replica, in nanoseconds since the Unix epoch.
 pub(crate) fn cluster_time<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
     to_unix_nanos(replica.status().time)
 }
 
-/// Reads a moment such as `2026-12-20 03:12:07`, `2026-12-20T05:12:07.25+02:00` or `10m ago`. Without a zone, it is in UTC.
+/// Parses a time such as `2026-12-20 03:12:07`, `2026-12-20T05:12:07.25+02:00` or `10m ago`. A time
+/// without an offset is in UTC.
 ///
 /// # Errors
-/// If the text is no moment; the error says how to write one.
+/// Returns a description of the accepted formats if the text is not a valid time.
 pub fn parse(text: &str) -> Result<SystemTime, String> {
     let text = text.trim();
     let time = match text.strip_suffix("ago") {
@@ -43,12 +45,13 @@ fn date(text: &str) -> Option<SystemTime> {
     Some(moment(nanos.try_into().ok()?))
 }
 
-/// Shows a moment as [`parse`] reads it, rounded down to a millisecond.
+/// A wrapper that displays a time in a format that [`parse`] accepts, rounded down to a
+/// millisecond.
 #[derive(Clone, Copy, Debug)]
 pub struct Utc(pub SystemTime);
 
 impl Utc {
-    /// Rounds up. So the first moment of a span is shown as one that the span has.
+    /// Rounds up instead, so that the displayed start of a range lies within the range.
     pub fn after(time: SystemTime) -> Self {
         Self(time + Duration::from_nanos(999_999))
     }
@@ -60,7 +63,7 @@ impl fmt::Display for Utc {
     }
 }
 
-/// Returns the moment of a time of the group, which counts nanoseconds since 1970.
+/// Converts nanoseconds since the Unix epoch to a `SystemTime`.
 pub(crate) fn moment(nanos: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_nanos(nanos)
 }
@@ -112,7 +115,7 @@ mod tests {
         ] {
             assert!(parse(text).is_err(), "{text}");
         }
-        let before = parse("1h 30m ago").expect("it is a moment").elapsed();
-        assert_eq!(before.expect("it is over").as_secs() / 60, 90);
+        let before = parse("1h 30m ago").expect("time should be valid").elapsed();
+        assert_eq!(before.expect("time should be in the past").as_secs() / 60, 90);
     }
 }

@@ -1,4 +1,4 @@
-//! From a URL and the environment to an object store.
+//! Creates an object store from a URL and environment variables.
 
 use std::env;
 use std::error::Error;
@@ -19,11 +19,11 @@ use crate::ArchiveError;
 use crate::http::Connector;
 use crate::request::explain;
 
-const KINDS: &str = "write s3://bucket/prefix, gs://bucket/prefix, az://container/prefix, or the path of a directory";
+const KINDS: &str = "expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or a directory path";
 const HAS_CREDENTIALS: &str =
     "the URL must not contain credentials or a query; pass credentials in environment variables";
 
-/// A store, and its directory if it is one.
+/// A store, and its path if it is a local directory.
 type Found = (Arc<dyn ObjectStore>, Option<PathBuf>);
 
 pub(crate) fn store(url: &str) -> Result<Found, ArchiveError> {
@@ -47,7 +47,7 @@ fn redact(url: &str) -> String {
 }
 
 fn find(text: &str) -> Result<Found, Box<dyn Error>> {
-    // `s3:/bucket` is a mistake, and no directory.
+    // `s3:/bucket` is a typo rather than a directory.
     if !text.split('/').next().is_some_and(|first| first.contains(':')) {
         return directory(Path::new(text));
     }
@@ -59,7 +59,7 @@ fn find(text: &str) -> Result<Found, Box<dyn Error>> {
         return Err(HAS_CREDENTIALS.into());
     }
     if url.scheme() == "file" {
-        return directory(&url.to_file_path().map_err(|()| "write file:///PATH")?);
+        return directory(&url.to_file_path().map_err(|()| "expected file:///PATH")?);
     }
     let prefix = object_store::path::Path::from_url_path(url.path())?;
     Ok((Arc::new(PrefixStore::new(cloud(&url)?, prefix)), None))
@@ -112,8 +112,8 @@ fn cloud(url: &Url) -> Result<Box<dyn ObjectStore>, Box<dyn Error>> {
     })
 }
 
-/// Checks the environment variables that a store with the configuration keys `K` reads, because
-/// `object_store` panics if it can't build a request from them.
+/// Validates the environment variables of a store with the configuration keys `K`, because
+/// `object_store` panics if it cannot build a request from them.
 fn check_variables<K: FromStr>(prefix: &str) -> Result<(), String> {
     for (name, value) in env::vars_os() {
         if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
@@ -127,7 +127,8 @@ fn check_variables<K: FromStr>(prefix: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The result never contains the value, which may be a secret.
+/// Returns the problem with a variable, if any. The result never contains the value, which may be a
+/// secret.
 fn fault_of_variable(name: &str, value: &str) -> Option<&'static str> {
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     if has(&["SERVICE_ACCOUNT_KEY", "CERTIFICATE"]) {
@@ -158,7 +159,8 @@ fn is_name(text: &str) -> bool {
     (text.chars()).all(|character| character.is_ascii_alphanumeric() || ".-_".contains(character))
 }
 
-/// Whoever names an endpoint with `http://` means it, as with the tools of AWS.
+/// Returns an S3 builder that allows plain HTTP if the endpoint starts with `http://`, as the AWS
+/// tools do.
 fn s3() -> AmazonS3Builder {
     let names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
     let endpoint = names.into_iter().find_map(|name| env::var(name).ok());

@@ -1,4 +1,5 @@
-//! Directories with decrypted data, which a command must not leave behind when it is interrupted.
+//! Temporary directories for decrypted data, which a command must not leave behind when it is
+//! interrupted.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,7 +7,8 @@ use std::{fs, io, mem, process, thread};
 
 use tokio::runtime::Builder;
 
-/// Removing a directory fails if another thread creates a file in it at the same time.
+/// The number of attempts to remove a directory, which fails if another thread creates a file in it
+/// concurrently.
 const REMOVAL_ATTEMPTS: usize = 10;
 
 static REGISTRY: Mutex<Registry> = Mutex::new(Registry {
@@ -31,7 +33,8 @@ impl WorkDir {
     /// Creates a directory in `parent` that only its owner can access.
     ///
     /// # Errors
-    /// If the directory can't be created, or the signal handler can't be installed.
+    /// Returns an error if the directory cannot be created or the signal handler cannot be
+    /// installed.
     pub fn temporary(parent: &Path) -> io::Result<Self> {
         let mut builder = tempfile::Builder::new();
         #[cfg(unix)]
@@ -39,11 +42,11 @@ impl WorkDir {
         Self::create(|| Ok(builder.prefix("little-raft-").tempdir_in(parent)?.keep()))
     }
 
-    /// Creates a [temporary](Self::temporary) directory on the file system that has or will have
-    /// `path`, to check its permissions and free space.
+    /// Creates a [temporary](Self::temporary) directory on the file system that contains or will
+    /// contain `path`, so that its permissions and free space can be checked.
     ///
     /// # Errors
-    /// Those of [`temporary`](Self::temporary).
+    /// Returns the same errors as [`temporary`](Self::temporary).
     pub fn near(path: &Path) -> io::Result<Self> {
         let existing = path.ancestors().find(|ancestor| ancestor.exists());
         Self::temporary(existing.unwrap_or(Path::new(".")))
@@ -52,7 +55,7 @@ impl WorkDir {
     /// Takes ownership of the directory that `create` creates.
     ///
     /// # Errors
-    /// If `create` fails, or the signal handler can't be installed.
+    /// Returns an error if `create` fails or the signal handler cannot be installed.
     pub fn create(create: impl FnOnce() -> io::Result<PathBuf>) -> io::Result<Self> {
         let mut registry = registry();
         if !registry.is_listening {
@@ -110,7 +113,7 @@ fn listen() -> io::Result<()> {
         // The lock is held until the exit, so that no directory is created or kept in between.
         let registry = registry();
         registry.paths.iter().for_each(|path| remove(path));
-        #[allow(clippy::exit, reason = "the signal requests it")]
+        #[allow(clippy::exit, reason = "the signal requests termination")]
         process::exit(code);
     };
     let thread = thread::Builder::new().name("signals".into());
@@ -123,7 +126,7 @@ fn exit_code_on_signal() -> io::Result<impl Future<Output = i32>> {
     use tokio::signal::unix::{SignalKind, signal};
 
     let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
-    // A handler would undo `nohup`.
+    // Installing a handler would defeat `nohup`.
     if is_ignored(SignalKind::hangup().as_raw_value()) == Some(false) {
         kinds.push(SignalKind::hangup());
     }
@@ -138,7 +141,8 @@ fn exit_code_on_signal() -> io::Result<impl Future<Output = i32>> {
     Ok(async move { select_all(codes).await.0 })
 }
 
-/// Returns whether this process ignores a signal. Only Linux reveals that without unsafe code.
+/// Returns whether this process ignores a signal, or `None` if that is unknown. Only Linux exposes
+/// this without unsafe code.
 #[cfg(unix)]
 fn is_ignored(signal: i32) -> Option<bool> {
     let status = fs::read_to_string("/proc/self/status").ok()?;

@@ -1,12 +1,12 @@
-//! How committed entries reach the state machine (Raft, figure 2: lastApplied).
+//! Applies committed entries to the state machine (Raft Figure 2: `lastApplied`).
 
 use crate::raft::Common;
 
-/// The state machine gets at most this many batches before it reports the first as applied.
+/// The maximum number of batches that the state machine may have outstanding.
 const APPLYING_MAX: usize = 4;
 
 impl Common {
-    /// Gives the next batch of entries to the state machine. They are committed, and durable on this replica.
+    /// Passes the next batch of committed, locally durable entries to the state machine.
     pub(crate) fn apply_committed(&mut self) {
         if self.config.witness {
             return self.skip_apply();
@@ -23,10 +23,10 @@ impl Common {
         self.out.apply = apply;
     }
 
-    /// The state machine has applied all entries up to `index`.
+    /// Records that the state machine has applied all entries up to `index`.
     ///
-    /// A late report never lowers the applied index. A state machine with a storage of its own may report after a
-    /// restart what this replica does not yet know to be committed.
+    /// A late report never lowers the applied index. After a restart, a persistent state machine
+    /// may report an index above this replica's commit index.
     pub(crate) fn applied(&mut self, index: u64) {
         let index_in_log = index.min(self.log.last().index);
         self.log.applied = self.log.applied.max(index_in_log);

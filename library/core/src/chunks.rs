@@ -1,4 +1,4 @@
-//! Entries in memory, in the chunks in which they were appended.
+//! In-memory entries, stored in the chunks in which they were appended.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -7,17 +7,18 @@ use core::hash::{Hash, Hasher};
 
 use crate::{Entry, codec_struct};
 
-/// Consecutive entries in memory: the newest ones of a replica's log, or a whole log.
+/// A sequence of consecutive entries in memory: either the tail of a replica's log or an entire
+/// log.
 ///
-/// A chunk is a slice of entries that were appended or received together. Most readers want exactly such a chunk, and
-/// share it without a copy.
+/// A chunk is a slice of entries that were appended or received together. Most reads request
+/// exactly one chunk, which is then shared without copying.
 #[derive(Clone, Debug, Default)]
 pub struct Chunks {
-    /// Invariant: no chunk is empty, and each follows the one before it.
+    /// Invariant: the chunks are non-empty and contiguous.
     chunks: VecDeque<Chunk>,
-    /// The entries that were appended last. They become a chunk when somebody reads.
+    /// The most recently appended entries. The next read turns them into a chunk.
     open: Vec<Entry>,
-    /// The bytes of all entries.
+    /// The total size of all entries.
     bytes: usize,
 }
 
@@ -34,7 +35,7 @@ codec_struct! {
     Chunk { entries, begin, bytes }
 }
 
-/// The hash depends only on the entries, not on their chunks.
+/// The hash depends only on the entries, not on the chunk boundaries.
 impl Hash for Chunks {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.from(0).for_each(|entry| entry.hash(state));
@@ -42,13 +43,13 @@ impl Hash for Chunks {
 }
 
 impl Chunks {
-    /// Appends one entry. It must follow the last one.
+    /// Appends an entry, which must directly follow the last one.
     pub fn push(&mut self, entry: Entry) {
         self.bytes += entry.bytes();
         self.open.push(entry);
     }
 
-    /// Appends a chunk. It must follow the last entry, and may be empty.
+    /// Appends a chunk, which must directly follow the last entry or be empty.
     pub fn push_chunk(&mut self, chunk: Arc<[Entry]>) {
         self.close();
         if !chunk.is_empty() {
@@ -70,7 +71,7 @@ impl Chunks {
         self.open.last().or_else(in_chunks)
     }
 
-    /// Removes all entries from `index` on.
+    /// Removes the entry at `index` and all later entries.
     pub fn truncate(&mut self, index: u64) {
         self.close();
         while let Some(chunk) = self.chunks.back().filter(|chunk| chunk.end() >= index) {
@@ -82,8 +83,8 @@ impl Chunks {
         }
     }
 
-    /// Removes the oldest chunks while all together have more than `bytes_max` bytes, but none with entries after
-    /// `last`.
+    /// Evicts the oldest chunks until the total size is at most `bytes_max`. Chunks with entries
+    /// after `last` are never evicted.
     pub fn shrink(&mut self, bytes_max: usize, last: u64) {
         while self.bytes > bytes_max {
             let Some(chunk) = self.chunks.front().filter(|chunk| chunk.end() <= last) else {
@@ -94,7 +95,7 @@ impl Chunks {
         }
     }
 
-    /// Returns the entries from `first` on, or all of them if they begin later.
+    /// Returns an iterator over the entries with an index of at least `first`.
     pub fn from(&self, first: u64) -> impl Iterator<Item = &Entry> {
         let chunks = self.chunks.range(self.find(first)..);
         let entries = chunks
@@ -103,7 +104,8 @@ impl Chunks {
         entries.skip_while(move |entry| entry.position.index < first)
     }
 
-    /// Returns the entries from `first` to `last`: at least one, and as many as fit into `bytes_max`.
+    /// Returns the entries from `first` to `last`, up to `bytes_max` bytes. The first entry is
+    /// returned even if it exceeds the limit.
     pub fn get(&mut self, first: u64, last: u64, bytes_max: usize) -> Arc<[Entry]> {
         self.close();
         if let Some(chunk) = self.chunks.get(self.find(first)) {
@@ -119,8 +121,8 @@ impl Chunks {
         self.from(first).take_while(fits).cloned().collect()
     }
 
-    /// Returns the same entries as [`get`](Self::get) in one or more slices. Whole chunks are shared, and only the rest
-    /// is copied.
+    /// Returns the same entries as [`get`](Self::get), in one or more slices. Complete chunks are
+    /// shared, and only the remainder is copied.
     pub fn share(&mut self, first: u64, last: u64, bytes_max: usize) -> Vec<Arc<[Entry]>> {
         self.close();
         let (mut next, mut bytes_left) = (first, bytes_max);
@@ -141,7 +143,8 @@ impl Chunks {
         shared
     }
 
-    /// Returns the place of the chunk with `index`, or the number of chunks if there is none.
+    /// Returns the offset of the chunk that contains `index`, or the number of chunks if there is
+    /// none.
     fn find(&self, index: u64) -> usize {
         self.chunks.partition_point(|chunk| chunk.end() < index)
     }

@@ -1,6 +1,7 @@
-//! The encoding of all types as bytes. One list of a type's fields serves messages, the log on disk and the record.
+//! Binary encoding. A single field list per type defines its encoding in messages, in the on-disk
+//! log and in the flight recorder.
 //!
-//! Decoding the format [`Format::Wire`] never panics, and never allocates more than the input is long (rule 11).
+//! Decoding [`Format::Wire`] never panics and never allocates more than the length of the input.
 
 mod lists;
 mod macros;
@@ -10,39 +11,41 @@ use core::fmt;
 
 use bytes::{Bytes, BytesMut};
 
-/// Bytes that can't be decoded.
+/// An error that occurred while decoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeError {
-    /// The input ends inside this type.
+    /// The input ended in the middle of the named type.
     Short(&'static str),
-    /// This type has a value that this version does not know.
+    /// The named type has a value that this version does not recognize.
     Unknown(&'static str, u64),
-    /// This many bytes are left over.
+    /// The input has this many trailing bytes.
     Trailing(usize),
 }
 
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Short(what) => write!(f, "the input ends inside {what}"),
+            Self::Short(what) => write!(f, "unexpected end of input while decoding {what}"),
             Self::Unknown(what, value) => {
-                write!(f, "unknown {what} {value}: of a newer version, or damaged")
+                write!(f, "unknown {what} {value} (the data is corrupted or from a newer version)")
             }
-            Self::Trailing(count) => write!(f, "{count} bytes are left over"),
+            Self::Trailing(count) => write!(f, "{count} trailing bytes after the end of the value"),
         }
     }
 }
 
 impl core::error::Error for DecodeError {}
 
-/// The two encodings of a type. Both have the same fields in the same order.
+/// The encoding format. Both formats contain the same fields in the same order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// For messages and for the log on disk. It is stable. Numbers are little-endian, and have a fixed size.
+    /// The stable format for messages and the on-disk log. Integers are little-endian and have a
+    /// fixed size.
     Wire,
-    /// For the record of a replica's inputs, from which [`Raft`](crate::Raft) computes again all that it did. A number takes a
-    /// byte for each seven bits. Commands are recorded by their length only, because the algorithm never looks into them. Only
-    /// the version that has written a record reads it.
+    /// The format of the flight recorder, which stores a replica's inputs so that
+    /// [`Raft`](crate::Raft) can replay them. Integers are varints. Only the length of a command is
+    /// stored, because the algorithm never inspects commands. A recording can only be read by the
+    /// version that wrote it.
     Record,
 }
 
@@ -51,11 +54,13 @@ pub trait Codec: Sized {
     /// Appends the encoding of `self` to `out`.
     fn encode(&self, out: &mut BytesMut);
 
-    /// Decodes a value from the front of `input` and removes it there. Payloads share the memory of the input.
+    /// Decodes a value from the front of `input` and advances past it. Payloads share the input's
+    /// memory.
     ///
     /// # Errors
-    /// If the input is too short, or has a value that this version does not know. It is not defined what is then left
-    /// of the input.
+    ///
+    /// Fails if the input is too short or contains a value that this version does not recognize.
+    /// The remaining contents of `input` are then unspecified.
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError>;
 
     /// Returns the encoding of `self`.
@@ -65,10 +70,11 @@ pub trait Codec: Sized {
         out.freeze()
     }
 
-    /// Decodes a value that fills the whole input.
+    /// Decodes a value that occupies the entire input.
     ///
     /// # Errors
-    /// Like [`Codec::decode`], and if bytes are left over.
+    ///
+    /// Fails like [`Codec::decode`], and also if there are trailing bytes.
     fn from_bytes(mut input: Bytes) -> Result<Self, DecodeError> {
         let value = Self::decode(&mut input)?;
         if !input.is_empty() {
@@ -77,15 +83,18 @@ pub trait Codec: Sized {
         Ok(value)
     }
 
-    /// Like [`Codec::encode`], in either format. A type of another crate needs only one, and leaves this out.
+    /// Encodes `self` in the given format. The default implementation ignores the format and calls
+    /// [`Codec::encode`].
     fn encode_as(&self, _format: Format, out: &mut BytesMut) {
         self.encode(out);
     }
 
-    /// Like [`Codec::decode`], in either format.
+    /// Decodes a value in the given format. The default implementation ignores the format and calls
+    /// [`Codec::decode`].
     ///
     /// # Errors
-    /// Like [`Codec::decode`].
+    ///
+    /// Fails like [`Codec::decode`].
     fn decode_as(_format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
         Self::decode(input)
     }

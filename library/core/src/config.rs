@@ -1,55 +1,61 @@
-//! The settings of a replica.
+//! Replica configuration.
 
 use core::fmt;
 use core::time::Duration;
 
 use crate::{Identity, ReplicaId};
 
-/// The settings of one replica. [`Config::new`] has sound defaults.
+/// The configuration of a replica. [`Config::new`] provides defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// The cluster that the replica belongs to.
+    /// The id of the cluster that the replica belongs to.
     pub cluster: u64,
-    /// This replica.
+    /// The id of this replica.
     pub id: ReplicaId,
-    /// The id of its data directory.
+    /// The id of the replica's data directory.
     pub directory_id: u64,
-    /// The number of this start, as [`Identity::number_start`] makes it. It should be greater than at any earlier start.
+    /// The incarnation number, as computed by [`Identity::number_start`]. It should increase with
+    /// every restart.
     pub boot: u64,
-    /// Whether it has joined a running group, and so is no initial member.
+    /// Whether the replica joined a running cluster, as opposed to being an initial member.
     pub has_joined: bool,
     /// The heartbeat interval and the election timeout.
     pub timing: Timing,
-    /// Whether this replica is a witness: it has no state machine, so it answers no reads, and leads only to hand
-    /// over. The membership must agree.
+    /// Whether this replica is a witness. A witness has no state machine, serves no reads, and
+    /// leads only until it can transfer leadership. This setting must match the membership.
     pub witness: bool,
-    /// Serve reads by leases instead of rounds of heartbeats. All replicas must have the same setting. Only safe if the
-    /// clocks keep to the stated drift.
+    /// Enables lease reads, which need no heartbeat round. All replicas must use the same setting.
+    /// Lease reads are safe only if clock drift stays within the configured limit.
     pub leases: Option<Leases>,
-    /// How long an initial member without data waits for the others to say whether the group exists already
-    /// (rule 13). With zero it doesn't ask.
+    /// How long an initial member without data waits for the others to report whether the cluster
+    /// already exists. Zero disables this check.
     pub bootstrap_wait: Duration,
-    /// Whether an empty replica asks for the place of its former data directory, if the group knows it by one (rule 13).
+    /// Whether an empty replica requests re-admission if the cluster has bound its id to an earlier
+    /// data directory.
     pub asks_for_renewal: bool,
-    /// The seed of the random election timeouts. Id and boot are mixed in, so all replicas may have the same seed.
+    /// The seed for randomized election timeouts. The replica id and incarnation number are mixed
+    /// in, so all replicas can use the same seed.
     pub seed: u64,
-    /// The most bytes of entries in one message. A single larger entry is still sent.
+    /// The maximum total size of the entries in one message, in bytes. A single larger entry is
+    /// still sent.
     pub message_bytes_max: usize,
-    /// The most bytes of entries that are on their way to a follower. One message is always sent.
+    /// The maximum total size of the entries in flight to one follower, in bytes. One message is
+    /// always allowed.
     pub in_flight_bytes_max: usize,
-    /// The most messages with entries that are on their way to a follower. With few, new proposals collect and leave
-    /// together in the next message.
+    /// The maximum number of messages with entries in flight to one follower. A low limit causes
+    /// new proposals to be batched into the next message.
     pub in_flight_messages_max: usize,
-    /// A leader refuses proposals while this many bytes of its entries are uncommitted.
+    /// The maximum total size of uncommitted entries, in bytes. At this limit, the leader rejects
+    /// proposals.
     pub uncommitted_bytes_max: usize,
-    /// The bytes of the newest entries that are kept in memory.
+    /// The size of the in-memory cache of recent entries, in bytes.
     pub cache_bytes_max: usize,
-    /// The most bytes of entries that are given to the state machine at once.
+    /// The maximum size of a batch of entries passed to the state machine, in bytes.
     pub apply_bytes_max: usize,
 }
 
 impl Config {
-    /// The defaults for a replica.
+    /// Returns the default configuration for the given replica.
     pub fn new(identity: &Identity) -> Self {
         let mut initial_members = identity.initial_members.iter();
         Self {
@@ -74,18 +80,19 @@ impl Config {
     }
 }
 
-/// The timeouts of a replica.
+/// The heartbeat interval and election timeout of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// The least election timeout. Each timeout is drawn at random between once and twice this time, and is longer
-    /// after terms without a leader.
+    /// The minimum election timeout. Each timeout is chosen at random between this value and twice
+    /// this value, and grows after terms without a leader.
     pub election: Duration,
 }
 
 impl Default for Timing {
-    /// 50 ms and 400 ms, for replicas in one data centre.
+    /// Returns a 50 ms heartbeat interval and a 400 ms election timeout, suitable for replicas in
+    /// one data center.
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(50),
@@ -95,11 +102,12 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Checks that a cluster can meet these timeouts.
+    /// Validates the timeouts.
     ///
     /// # Errors
-    /// Unless the heartbeat interval is at least 1 ms, and the election timeout is at least 10 ms,
-    /// at least two heartbeat intervals and at most an hour.
+    ///
+    /// Fails if the heartbeat interval is below 1 ms, or if the election timeout is below 10 ms,
+    /// below two heartbeat intervals, or above one hour.
     pub fn check(&self) -> Result<(), ConfigError> {
         // Operating systems do not schedule threads reliably at shorter intervals.
         if self.heartbeat < Duration::from_millis(1) || self.election < Duration::from_millis(10) {
@@ -126,24 +134,25 @@ impl Timing {
     }
 }
 
-/// The limits of leases (rule 8; thesis, section 6.4.1).
+/// The configuration of lease reads (thesis §6.4.1).
 ///
-/// With each reply a follower promises for some time to vote for no other candidate. While a quorum's promises hold,
-/// there can be no other leader.
+/// With each reply, a follower promises not to vote for another candidate for a limited time. No
+/// other leader can be elected while the promises of a quorum are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Leases {
-    /// The longest promise, whatever the election timeout is. A replica that starts votes for nobody for this time: it
-    /// may have given such a promise before.
+    /// The maximum duration of a promise, regardless of the election timeout. A replica does not
+    /// vote for this long after startup, because it may have made a promise before it restarted.
     pub longest: Duration,
-    /// The most that two clocks can differ after that time. The leader subtracts it from each promise.
+    /// The maximum drift between two clocks over that duration. The leader subtracts it from each
+    /// promise.
     pub drift: Duration,
 }
 
-/// Settings that can't work.
+/// An invalid configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// [`Timing::check`] refuses these timeouts.
+    /// The timeouts were rejected by [`Timing::check`].
     Timing(Timing),
 }
 

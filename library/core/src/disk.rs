@@ -1,4 +1,5 @@
-//! The writes to the disk, and which of them are durable. Rule 1 depends on this.
+//! Tracks which disk writes are durable, so that the replica can persist its state before replying
+//! (Raft Figure 2).
 
 use alloc::boxed::Box;
 
@@ -7,15 +8,16 @@ use crate::{Base, HardState, Write, codec_struct};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disk {
-    /// The number of the newest write.
+    /// The number of the most recent write.
     last_write: u64,
     /// All writes up to this number are durable.
     flushed: u64,
-    /// The write that makes the current term, vote and base durable. It may be the next one.
+    /// The write that persists the current term, vote and snapshot metadata. It may not have been
+    /// issued yet.
     pub(crate) hard_state_write: u64,
-    /// A new beginning of the log, for the next write.
+    /// New snapshot metadata to include in the next write.
     base: Option<Box<Base>>,
-    /// When the disk began to write, or last finished a write. `None` if it has nothing to write.
+    /// When the disk last became busy or completed a write, or `None` if it is idle.
     pub(crate) busy_since: Option<u64>,
 }
 
@@ -24,7 +26,7 @@ codec_struct! {
 }
 
 impl Disk {
-    /// The term, the vote or the base has changed: the next write makes it durable.
+    /// Schedules a write because the term, the vote or the snapshot metadata has changed.
     pub(crate) fn save_hard_state(&mut self) {
         self.hard_state_write = self.last_write + 1;
     }
@@ -58,13 +60,13 @@ impl Common {
         }
     }
 
-    /// All writes up to this number are durable.
+    /// Records that all writes up to `write` are durable.
     pub(crate) fn flushed(&mut self, write: u64) {
         let disk = &mut self.disk;
         let last = disk.last_write;
         assert!(
             write <= last,
-            "write {write} is flushed, but {last} is the last"
+            "write {write} was reported as durable, but the last write is {last}"
         );
         disk.flushed = disk.flushed.max(write);
         let is_busy = disk.flushed < last;
@@ -73,7 +75,7 @@ impl Common {
         self.send_waiting(write);
     }
 
-    /// Lets the log begin after `base`, in memory now and on disk with the next write.
+    /// Moves the start of the log past the snapshot `base`. The next write persists the change.
     pub(crate) fn begin_log_after(&mut self, base: Base) {
         self.log.begin_after(&base);
         self.disk.base = Some(Box::new(base));

@@ -1,17 +1,18 @@
-//! Leader election (Raft, section 5.2), with a pre-vote (thesis, section 9.6).
+//! Leader election (Raft §5.2) with pre-vote (thesis §9.6).
 //!
 //! ```text
-//!             election timeout          a quorum would           a quorum
-//!                                       vote for it              votes for it
+//!             election timeout          quorum of                quorum of
+//!                                       pre-votes                votes
 //!  Follower ----------------> Pre-candidate --------> Candidate -------------> Leader
 //!     |                                                   ^
 //!     +------------- TimeoutNow from the leader ----------+
 //! ```
 //!
-//! Every replica becomes a follower when it learns of a higher term or of the leader of its term. A leader that
-//! can't lead any longer also becomes a follower (`leader.rs`).
+//! Any replica becomes a follower when it discovers a higher term or the leader of its current
+//! term. A leader also steps down when it can no longer make progress (see `leader.rs`).
 //!
-//! Upholds rule 1 (a vote is durable before it counts) and rule 6 (nobody votes against a live leader).
+//! A vote is persisted before it counts, and a replica with a live leader does not vote (leader
+//! stickiness, thesis §4.2.3).
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -27,7 +28,7 @@ use crate::{Campaign, Position, RaftEvent, ReplicaId, VoteRefusal, codec_struct}
 /// The state of a candidate or pre-candidate.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Candidate {
-    /// The request to all voters.
+    /// The request that was sent to all voters.
     pub(crate) request: RequestVote,
     votes: BTreeSet<ReplicaId>,
 }
@@ -37,11 +38,11 @@ codec_struct! {
 }
 
 impl Raft {
-    /// No message from a leader has arrived for an election timeout (Raft, section 5.2).
+    /// Starts a pre-vote after an election timeout without a message from a leader (Raft §5.2).
     pub(crate) fn election_timeout(&mut self) {
         self.common.reset_election_timer();
         if self.common.now.monotonic < self.common.promised_until {
-            // Rule 8: a lease promise still holds.
+            // A lease promise is still valid.
             return;
         }
         let silence = Campaign::Silence(self.common.leader, self.common.silence());
@@ -54,10 +55,10 @@ impl Raft {
         }
     }
 
-    /// Enters `term`, or stays in it, as a follower of `leader`.
+    /// Becomes a follower of `leader` in `term`, which may be the current term.
     pub(crate) fn become_follower(&mut self, term: u64, leader: Option<ReplicaId>) {
         let common = &mut self.common;
-        assert!(term >= common.term, "the term never goes back");
+        assert!(term >= common.term, "the term must not decrease");
         if term > common.term {
             (common.term, common.vote) = (term, None);
             common.disk.save_hard_state();
@@ -75,8 +76,9 @@ impl Raft {
         common.reset_election_timer();
     }
 
-    /// Asks whether a quorum would vote for this replica in the next term. Only then does the replica begin that term,
-    /// so one that was cut off from the others doesn't interrupt their leader.
+    /// Starts a pre-vote, which checks whether a quorum would vote for this replica in the next
+    /// term. The term is incremented only if the pre-vote succeeds, so a partitioned replica cannot
+    /// disrupt the leader when it reconnects.
     fn become_pre_candidate(&mut self) {
         let request = self.start_campaign(self.common.term, VoteKind::PreVote);
         for voter in self.common.other_voters() {
@@ -85,21 +87,26 @@ impl Raft {
         self.count_vote(self.common.config.id);
     }
 
-    /// Begins a new term, votes for itself, and asks all others for their votes (Raft, figure 2).
+    // ANCHOR: become_candidate
+    /// Increments the term, votes for itself and requests votes from all other voters (Raft Figure
+    /// 2).
     fn become_candidate(&mut self, kind: VoteKind) {
         let request = self.start_campaign(self.common.term + 1, kind);
         self.common.vote_for(self.common.config.id);
         for voter in self.common.other_voters() {
-            // Rule 1: the term, the own vote and the log that the request claims are durable before it leaves.
+            // The term, the vote and the claimed log position must be durable before the request is
+            // sent.
             let request = Body::RequestVote(request);
             self.common.send_once_durable(voter, request);
         }
     }
+    // ANCHOR_END: become_candidate
 
-    /// Returns the request to all other voters.
+    /// Enters the candidate state and returns the request to send to the other voters.
     fn start_campaign(&mut self, term: u64, kind: VoteKind) -> RequestVote {
         self.common.forget_newer_bindings();
-        // A candidate forgets the leader. Otherwise it would refuse to vote for others while the leader is gone.
+        // Clear the leader, or this replica would keep rejecting other candidates after the leader
+        // has failed.
         self.become_follower(term, None);
         let request = RequestVote {
             kind,
@@ -110,14 +117,14 @@ impl Raft {
         request
     }
 
-    /// RequestVote, receiver (Raft, figure 2). `term` is the candidate's.
+    /// Handles a RequestVote RPC (Raft Figure 2). `term` is the candidate's term.
     pub(crate) fn handle_request_vote(&mut self, from: ReplicaId, term: u64, request: RequestVote) {
         if request.kind == VoteKind::PreVote {
             return self.handle_pre_vote(from, term, request);
         }
-        // Rule 6: while a leader is alive, a candidate does not even raise the term. Rule 8: a lease promise holds in
-        // every term, also in one that this replica knows already. A candidate to which the leader transfers leadership
-        // needn't wait: that leader has given up its lease (`Leader::has_lease`).
+        // Leader stickiness: while the leader is alive, ignore the candidate and its term. A lease
+        // promise applies in every term, including the current one. The target of a leadership
+        // transfer is exempt, because the leader has given up its lease (see `Leader::has_lease`).
         let is_transfer = request.kind == VoteKind::Transfer;
         if term >= self.common.term && self.common.supports_leader() && !is_transfer {
             let refusal = VoteRefusal::HasLeader(self.common.leader);
@@ -133,8 +140,8 @@ impl Raft {
         let refusal = match common.vote {
             _ if term < common.term => Some(VoteRefusal::OldTerm),
             Some(other) if other != from => Some(VoteRefusal::Voted(other)),
-            // This term may have a leader already. Then no vote is needed, and this replica may have lost the one that it
-            // gave.
+            // If this term already has a leader, no vote is needed, and this replica may have lost
+            // the record of its earlier vote.
             None if common.follower.has_leader() => Some(VoteRefusal::HasLeader(common.leader)),
             _ => common.reason_of_log(request.last),
         };
@@ -144,12 +151,14 @@ impl Raft {
             common.vote_for(from);
             common.reset_election_timer();
         }
-        // Rule 1: a vote leaves once it is durable, also when it is repeated.
+        // Persist the vote before replying, even if the request is a duplicate.
         common.send_once_durable(from, request.reply(refusal.is_none()));
         self.campaign_for_log(refusal);
     }
 
-    /// A pre-vote changes nothing here (thesis, section 9.6), unless its term is too far away for a reply.
+    // ANCHOR: handle_pre_vote
+    /// Handles a pre-vote request (thesis §9.6). It changes no state, unless the candidate's term
+    /// is implausibly high.
     fn handle_pre_vote(&mut self, from: ReplicaId, term: u64, request: RequestVote) {
         let supports_leader = self.common.supports_leader();
         if self.common.is_distant(term) {
@@ -169,29 +178,34 @@ impl Raft {
             common.report_refusal(from, refusal);
         }
         let reply = request.reply(refusal.is_none());
-        // The reply has the higher of the two terms. With a lower one, the candidate would drop it as old; with a
-        // higher one, a candidate that is behind learns the term.
+        // Reply with the higher of the two terms. The candidate would drop a reply with a lower
+        // term as stale, and a higher term lets a lagging candidate catch up.
         common.send_in_term(term.max(common.term), from, reply);
         self.campaign_for_log(refusal);
     }
+    // ANCHOR_END: handle_pre_vote
 
-    /// A candidate was refused for its older log. A replica that isn't able to lead then campaigns at once: perhaps none
-    /// that is able has the newest entries.
+    /// Starts an election immediately if this replica is not eligible to lead and has just rejected
+    /// a candidate for a stale log, because it is possible that no eligible replica has the latest
+    /// entries.
     fn campaign_for_log(&mut self, refusal: Option<VoteRefusal>) {
         let Some(VoteRefusal::OldLog(last)) = refusal else {
             return;
         };
         let common = &self.common;
-        // A witness whose log begins later can't bring the candidate up to date. Another may, so that one goes first.
+        // A witness that has already dropped entries that the candidate lacks cannot bring it up to
+        // date, so it lets other replicas go first.
         let can_help = !common.config.witness || common.log.base().index <= last.index;
-        // Rule 6: a late request of a transfer may come from the leader itself.
+        // The leader may still be alive: it may itself have sent this request during an earlier
+        // transfer.
         let is_free = matches!(self.state, ServerState::Follower) && !common.has_live_leader();
         if is_free && can_help && !common.is_able_to_lead() {
             self.election_timeout();
         }
     }
 
-    /// The reply is of the current term: an older one was dropped, and a newer one has ended the campaign.
+    /// Handles a vote reply from the current term. Replies from older terms have been dropped, and
+    /// a newer term ends the election.
     pub(crate) fn handle_request_vote_reply(&mut self, from: ReplicaId, reply: RequestVoteReply) {
         self.common.initial_member_answered(from);
         let ServerState::Candidate(candidate) = &self.state else {
@@ -202,7 +216,7 @@ impl Raft {
         }
     }
 
-    /// Rule 1: a candidate's vote for itself counts once it is durable.
+    /// Counts the candidate's own vote once it is durable.
     pub(crate) fn count_own_vote(&mut self) {
         let id = self.common.config.id;
         if self.common.disk.is_hard_state_durable() && self.common.vote == Some(id) {
@@ -221,18 +235,19 @@ impl Raft {
             return;
         }
         if candidate.request.kind == VoteKind::PreVote {
-            // A replica that has lost entries would not vote for itself.
+            // A replica that has lost acknowledged entries would not grant its own vote.
             let common = &self.common;
             if common.may_campaign() && common.is_up_to_date(common.log.last()) {
                 self.become_candidate(VoteKind::Vote);
             }
         } else if votes.contains(&self.common.config.id) {
-            // The own vote is among them, so this replica's disk works.
+            // The candidate's own vote is durable, which shows that its disk works.
             self.become_leader();
         }
     }
 
-    /// The leader transfers leadership to this replica (thesis, section 3.10).
+    /// Handles TimeoutNow, with which the leader transfers leadership to this replica (thesis
+    /// §3.10).
     pub(crate) fn handle_timeout_now(&mut self, from: ReplicaId) {
         let common = &self.common;
         if common.leader == Some(from) && common.is_able_to_lead() && common.may_campaign() {
@@ -256,7 +271,7 @@ impl Raft {
 }
 
 impl Common {
-    /// Returns a new request for a pre-vote.
+    /// Returns a new pre-vote request.
     pub(crate) fn pre_vote(&mut self) -> RequestVote {
         RequestVote {
             number: self.outbox.next_number(),
@@ -270,13 +285,15 @@ impl Common {
         voters.filter(|&voter| voter != self.config.id).collect()
     }
 
-    /// Whether a log that ends with `last` is at least as up-to-date as this one (Raft, section 5.4.1). Entries that this replica
-    /// has lost count as if it still had them.
+    // ANCHOR: is_up_to_date
+    /// Returns whether a log that ends at `last` is at least as up-to-date as this one (Raft
+    /// §5.4.1). Entries that this replica acknowledged and then lost still count.
     fn is_up_to_date(&self, last: Position) -> bool {
         last >= self.log.last() && Some(last) >= self.lost_up_to
     }
+    // ANCHOR_END: is_up_to_date
 
-    /// Returns why a candidate whose log ends with `last` gets no vote, if its log is the reason.
+    /// Returns a rejection if the candidate's log, which ends at `last`, is not up-to-date.
     fn reason_of_log(&self, last: Position) -> Option<VoteRefusal> {
         (!self.is_up_to_date(last)).then_some(VoteRefusal::OldLog(last))
     }
@@ -291,19 +308,21 @@ impl Common {
         self.disk.save_hard_state();
     }
 
-    /// Whether this replica votes for nobody else: a leader is alive (rule 6), or may rely on a lease promise (rule 8).
+    /// Returns whether this replica must reject candidates, because the leader is alive or may rely
+    /// on a lease promise.
     fn supports_leader(&self) -> bool {
         self.has_live_leader() || self.now.monotonic < self.promised_until
     }
 
-    /// Whether a message from the leader has arrived within the least election timeout, or this replica leads (rule 6).
+    /// Returns whether this replica is the leader or has received a message from the leader within
+    /// the minimum election timeout.
     fn has_live_leader(&self) -> bool {
         let is_recent = self.silence() < self.config.timing.election;
         self.leader
             .is_some_and(|leader| leader == self.config.id || is_recent)
     }
 
-    /// The time since the last message from a leader.
+    /// Returns the time since the last message from a leader.
     fn silence(&self) -> Duration {
         Duration::from_nanos(self.now.monotonic.saturating_sub(self.last_contact))
     }

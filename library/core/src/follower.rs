@@ -1,6 +1,6 @@
-//! Log replication, on the follower (Raft, section 5.3). The leader's part is in `replication.rs`.
+//! The follower's side of log replication (Raft §5.3). The leader's side is in `replication.rs`.
 //!
-//! Upholds rule 1: a follower acknowledges only what is durable.
+//! A follower acknowledges entries only after they are durable.
 
 use alloc::sync::Arc;
 use core::iter;
@@ -10,21 +10,21 @@ use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Hea
 use crate::raft::Common;
 use crate::{Entry, EntryKind, Position, ReplicaId, codec_struct};
 
-/// The follower's knowledge about the log of this term's leader, and the reply that is due. A pre-candidate keeps this
-/// state, because its term is still the same.
+/// A follower's replication state for the current term. A pre-candidate keeps this state, because
+/// its term has not changed.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct FollowerState {
-    /// The stamp of the newest request.
+    /// The stamp of the most recent request.
     last_request: Stamp,
-    /// The follower's log equals the leader's up to this index.
+    /// The highest index at which this log is known to match the leader's.
     pub(crate) verified: u64,
-    /// The leader's committed index.
+    /// The leader's commit index.
     leader_committed: u64,
-    /// The greatest index that was acknowledged, or will be after a flush.
+    /// The highest index that has been acknowledged, or will be after the pending sync.
     acknowledged: u64,
-    /// A reply to an AppendEntries is due, even if it acknowledges nothing new.
+    /// Whether an AppendEntries needs a reply, even if there is nothing new to acknowledge.
     is_reply_due: bool,
-    /// A reply to a heartbeat is due.
+    /// Whether a heartbeat needs a reply.
     is_heartbeat_reply_due: bool,
 }
 
@@ -33,18 +33,20 @@ codec_struct! {
 }
 
 impl FollowerState {
-    /// Whether a leader of this term was heard, even if it is silent now.
+    /// Returns whether this replica has ever received a request from a leader in this term.
     pub(crate) fn has_leader(&self) -> bool {
         self.last_request > Stamp::default()
     }
 }
 
 impl Common {
-    /// AppendEntries, receiver (Raft, figure 2). Both terms are equal. [`acknowledge`](Self::acknowledge) sends the
-    /// reply, or [`prepare_acknowledgement`](Self::prepare_acknowledgement) if there is something to flush.
+    /// Handles an AppendEntries RPC from the current term (Raft Figure 2). The reply is sent by
+    /// [`acknowledge`](Self::acknowledge), or by
+    /// [`prepare_acknowledgement`](Self::prepare_acknowledgement) if entries must be synced first.
     ///
     /// # Errors
-    /// The leader's position that contradicts a committed entry here (see `divergence.rs`).
+    ///
+    /// Returns the leader's position if it conflicts with a committed entry (see `divergence.rs`).
     pub(crate) fn handle_append_entries(
         &mut self,
         from: ReplicaId,
@@ -59,8 +61,8 @@ impl Common {
             return Err(at);
         }
         self.update_lost(append.acknowledged);
-        // Committed entries equal the leader's, even if they are no longer in the log (Raft, section 5.4: leader
-        // completeness).
+        // The consistency check. Committed entries always match the leader's, even if they have
+        // been compacted (Leader Completeness, Raft §5.4).
         let prev = append.prev.index;
         if prev > self.committed && !self.log.contains(append.prev) {
             let hint = self.log.find_conflict_by_term(append.prev);
@@ -71,7 +73,8 @@ impl Common {
         let is_empty = append.entries.is_empty();
         let matched = self.take_entries(prev, append.entries).max(self.committed);
         let follower = &mut self.follower;
-        // A reply is due at once if there is nothing to flush, or if reads wait for it. Otherwise the flush causes it.
+        // Reply immediately if there is nothing to sync or if reads are waiting. Otherwise, reply
+        // after the sync.
         let is_durable = is_empty || matched <= self.log.durable();
         let has_new_round = append.stamp.round > follower.last_request.round;
         follower.is_reply_due |= is_durable || has_new_round;
@@ -90,7 +93,8 @@ impl Common {
         self.update_committed(heartbeat.committed);
     }
 
-    /// Commits the leader's committed entries, but only as far as this log is known to equal the leader's.
+    /// Advances the commit index to the leader's, but not past the last entry that is known to
+    /// match the leader's log.
     pub(crate) fn update_committed(&mut self, leader_committed: u64) {
         let follower = &mut self.follower;
         follower.leader_committed = follower.leader_committed.max(leader_committed);
@@ -98,18 +102,19 @@ impl Common {
         self.committed = self.committed.max(committed);
     }
 
-    /// Notes that the log equals the leader's up to `index`, which is committed.
+    /// Records that the log matches the leader's up to the committed `index`.
     pub(crate) fn verify(&mut self, index: u64) {
         self.follower.verified = self.follower.verified.max(index);
         self.follower.is_reply_due = true;
         self.update_committed(index);
     }
 
-    /// Appends the entries that are new. If one conflicts with this log, it replaces the log from there on (Raft,
-    /// figure 2, steps 3 and 4).
+    // ANCHOR: merge
+    /// Appends the entries that are not yet in the log, after deleting any conflicting entry and
+    /// all that follow it (Raft Figure 2, steps 3 and 4).
     ///
-    /// Returns the index up to which the log equals the leader's. Entries that contradict committed ones are not taken:
-    /// no correct leader sends them.
+    /// Returns the index up to which the log matches the leader's. Entries that conflict with
+    /// committed entries are ignored, because no correct leader sends them.
     pub(crate) fn take_entries(&mut self, prev: u64, entries: Arc<[Entry]>) -> u64 {
         let (committed, log) = (self.committed, &self.log);
         let is_known =
@@ -120,7 +125,7 @@ impl Common {
             return matched;
         };
         if log.term_at(matched) > Some(first_new.position.term) {
-            // The entries before it contradict committed ones.
+            // The preceding entries conflict with committed entries.
             return matched;
         }
         if matched < log.last().index {
@@ -135,19 +140,22 @@ impl Common {
         self.append_entries(new);
         last
     }
+    // ANCHOR_END: merge
 
-    /// Removes all entries from `index` on. A membership among them is no longer in force (rule 5).
+    /// Removes the entry at `index` and all later entries, and reverts any membership change among
+    /// them.
     fn truncate_log(&mut self, index: u64) {
         self.log.truncate(index);
         self.enter_membership(&self.log.membership().clone());
-        // Only a second leader of the same term, which no correct group has, removes verified entries.
+        // Verified entries are only removed if a term has two leaders, which never happens in a
+        // correct cluster.
         self.follower.verified = self.follower.verified.min(index - 1);
     }
 
-    /// Sends the reply that is due. One reply answers all requests since the last one.
+    /// Sends the pending reply, if any. One reply covers all requests since the previous reply.
     ///
-    /// Rule 1: the reply acknowledges only entries that are both verified and durable, and leaves only once the term is
-    /// durable.
+    /// The reply acknowledges only entries that are both verified and durable, and is not sent
+    /// until the term is durable.
     pub(crate) fn acknowledge(&mut self) {
         let Some(leader) = self.leader else { return };
         let matched = self.log.durable().min(self.follower.verified);
@@ -169,10 +177,12 @@ impl Common {
         self.send(leader, reply);
     }
 
-    /// Prepares the reply that acknowledges the entries of the next write. The thread that flushes them can then send it at once.
+    /// Prepares the acknowledgment for the next write, so that the disk thread can send it right
+    /// after the sync.
     ///
-    /// The reply stays true if this replica enters a later term before the flush. It is then like a reply that was slow on its way:
-    /// this replica had the entries when it voted. So if they commit by this reply, every later leader has them, and none replaces them.
+    /// The reply remains valid if this replica enters a later term before the sync completes. It is
+    /// then equivalent to a delayed reply, because the replica already had the entries when it
+    /// voted. If the reply commits the entries, every later leader therefore has them.
     pub(crate) fn prepare_acknowledgement(&mut self) {
         let Some(leader) = self.leader else { return };
         let written = self.log.last().index.min(self.follower.verified);
@@ -188,7 +198,7 @@ impl Common {
         self.reply(self.follower.last_request, promise, outcome)
     }
 
-    /// Promises to vote for no other candidate for some time from now on (rule 8). Returns this time.
+    /// Extends the lease promise not to vote for another candidate, and returns its duration.
     fn extend_promise(&mut self) -> u64 {
         let longest = self.config.leases.map_or(0, |leases| nanos(leases.longest));
         let promise = longest.min(self.config.timing.election_nanos());
@@ -206,8 +216,8 @@ impl Common {
         })
     }
 
-    /// Rejects a request from a leader of an earlier term, which learns the newer term by that. Other old messages get
-    /// no reply.
+    /// Rejects a request from the leader of an earlier term, so that it discovers the current term.
+    /// Other stale messages get no reply.
     pub(crate) fn reject_former_term(&mut self, from: ReplicaId, body: Body) {
         let prev = match body {
             Body::AppendEntries(append) => append.prev.index,
@@ -220,8 +230,9 @@ impl Common {
     }
 }
 
-/// Whether a correct leader of `term` could have sent these entries: they are consecutive after `prev`, their terms
-/// never fall and are not above its own, and the memberships among them can be decoded.
+/// Returns whether a correct leader of `term` could have sent these entries: they directly follow
+/// `prev`, their terms neither decrease nor exceed `term`, and all membership entries can be
+/// decoded.
 pub(crate) fn is_well_formed(prev: Position, entries: &[Entry], term: u64) -> bool {
     let mut before = prev;
     entries.iter().all(|entry| {

@@ -1,4 +1,4 @@
-//! The inputs of [`Raft`](crate::Raft): all that can happen to it.
+//! The inputs of [`Raft`](crate::Raft).
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -14,81 +14,86 @@ use crate::{
 /// The current time, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Now {
-    /// A clock that never goes back and may start at any value. All decisions use this clock.
+    /// A monotonic clock with an arbitrary origin. All decisions are based on this clock.
     pub monotonic: u64,
-    /// The time for new entries, since 1970: a wall clock, or one that does not jump. Nothing is decided by it.
+    /// The timestamp for new entries, since the Unix epoch. It may come from a wall clock or from a
+    /// clock that does not jump. The algorithm bases no decision on it.
     pub wall: u64,
 }
 
-/// Something that happened. Give it to [`Raft::step`](crate::Raft::step).
+/// An input to [`Raft::step`](crate::Raft::step).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Input {
-    /// Time has passed. The replica does what is due. Waking it too early changes nothing.
+    /// Fires any expired timers. Waking a replica early has no effect.
     Wake,
-    /// A message arrived.
+    /// A message from a peer.
     Message(Box<Message>),
-    /// The newest messages to this peer may be lost.
+    /// Recent messages to this peer may have been lost.
     Unreachable(ReplicaId),
-    /// Append this command to the log, or forward it to the leader of the present term. It then comes in a [`Write`](crate::Write)
-    /// as an entry with this number, or in [`Outputs::refused`](crate::Outputs::refused), or it was dropped on its way.
+    /// Appends a proposal to the log, or forwards it to the current leader. Unless it is lost in
+    /// transit, the proposal later appears either in a [`Write`](crate::Write), as an entry with
+    /// this number, or in [`Outputs::refused`](crate::Outputs::refused).
     Propose {
-        /// A number that no other proposal has: see [`prefix_of`](crate::prefix_of). The numbers with one prefix
-        /// must rise.
+        /// A unique proposal number; see [`prefix_of`](crate::prefix_of). Numbers with the same
+        /// prefix must increase.
         number: u64,
         /// The proposal.
         proposal: Proposal,
     },
-    /// Find the index that the state machine must have applied for a linearizable read. The answer comes in
-    /// [`Outputs::reads`](crate::Outputs::reads), with this ticket.
+    /// Requests a read index, which the state machine must apply before it serves a linearizable
+    /// read. The result appears in [`Outputs::reads`](crate::Outputs::reads) with this ticket.
     Read(u64),
-    /// Ask the leader's state machine, if a leader is known. The answer comes in [`Outputs::answers`](crate::Outputs::answers), with
-    /// this number, which no start of this replica uses for another question. The question or its answer may be lost.
+    /// Sends a query to the leader's state machine, if a leader is known. The response appears in
+    /// [`Outputs::answers`](crate::Outputs::answers) with this number, which must be unique across
+    /// restarts of this replica. The query or its response may be lost.
     Ask(u64, Bytes),
-    /// Answers one of [`Outputs::questions`](crate::Outputs::questions).
+    /// The response to a query from [`Outputs::questions`](crate::Outputs::questions).
     Answer(Question, Bytes),
     /// The [`Write`](crate::Write) with this number and all writes before it are durable.
     Flushed(u64),
     /// The state machine has applied all entries up to this index.
     Applied(u64),
-    /// Answers a [`Fetch`](crate::Fetch) for this replica: consecutive entries from the first requested on, or none if
-    /// they can't be read.
+    /// The result of a [`Fetch`](crate::Fetch) for the given replica: consecutive entries starting
+    /// at the first requested index, or none if the read failed.
     Fetched(ReplicaId, Vec<Entry>),
     /// Changes only this replica's timeouts, unless [`Timing::check`] rejects them. Tests use it to
     /// run replicas with different timeouts; a cluster is reconfigured with [`Change::SetTiming`].
     SetTiming(Timing),
-    /// A snapshot covers all entries up to this index. The log may drop them.
+    /// A snapshot covers all entries up to this index, so the log can be compacted.
     Compact(u64),
-    /// The snapshot with this base has arrived as a whole, and is durable. Install it, if it is still newer than what is
-    /// committed here.
+    /// This snapshot has been received completely and is durable. It is installed if it is still
+    /// ahead of the commit index.
     SnapshotStored(Base),
-    /// Whether this replica can store new entries. If not (the disk is full), a leader refuses proposals and transfers
-    /// leadership.
+    /// Whether the disk has space for new entries. A leader with a full disk rejects proposals and
+    /// transfers leadership.
     HasDiskSpace(bool),
     /// Whether the state machine is stalled. A stalled follower reports that it is not eligible to
     /// lead, so that the leader does not select it as a successor.
     ApplyStalled(bool),
-    /// Transfer leadership to this voter, or to the most up-to-date one. This does nothing unless the replica leads.
+    /// Transfers leadership to the given voter, or to the most up-to-date one. Has no effect unless
+    /// this replica is the leader.
     TransferLeadership(Option<ReplicaId>),
 }
 
-/// A command, or a change of the membership, that the leader shall append to the log.
+/// A command or membership change for the leader to append to the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Proposal {
     /// The kind of the entry. The payload of [`EntryKind::Membership`] is a list of [`Change`]s.
     pub kind: EntryKind,
-    /// CRC-32C of the payload. The proposing replica computes it, and it stays with the entry.
+    /// The CRC-32C of the payload, computed by the proposing replica and stored with the entry.
     pub checksum: u32,
     /// The command, or the encoded changes.
     pub payload: Bytes,
-    /// The leader appends the proposal only if it has appended this number or a higher one with the same prefix. So each proposal
-    /// should name the one before it, as long as that one is open. Zero means any time.
+    /// The number of the preceding proposal, or zero for no ordering constraint. The leader appends
+    /// this proposal only if it has already appended that number, or a higher one with the same
+    /// prefix. Set it to the previous proposal while that one is still pending.
     pub after: u64,
-    /// The leader appends the proposal only while the membership has this version.
+    /// If set, the leader appends the proposal only if the membership has this version.
     pub members_version: Option<u64>,
 }
 
 impl Proposal {
-    /// A proposal without conditions.
+    /// Creates a proposal without preconditions.
     pub fn new(kind: EntryKind, checksum: u32, payload: Bytes) -> Self {
         Self {
             kind,
@@ -99,52 +104,54 @@ impl Proposal {
         }
     }
 
-    /// A command for the state machine.
+    /// Creates a proposal for a state machine command.
     pub fn command(checksum: u32, payload: Bytes) -> Self {
         Self::new(EntryKind::Command, checksum, payload)
     }
 
-    /// Changes of the membership. Either all of them are made or none.
+    /// Creates a proposal for membership changes, which are applied atomically.
     pub fn changes(changes: &Vec<Change>) -> Self {
         Self::new(EntryKind::Membership, 0, changes.to_bytes())
     }
 }
 
-/// A change of the membership.
+/// A membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
-    /// Adds a member with a new id, for the role that is set in it. A future voter joins as a learner, and is promoted
-    /// when it has caught up.
+    /// Adds a member with a new id and the given role. A voter first joins as a learner and is
+    /// promoted once it has caught up.
     Add(Member),
     /// Removes a member.
     Remove(ReplicaId),
-    /// Gives a member this role now.
+    /// Changes a member's role immediately.
     SetRole(ReplicaId, Role),
-    /// Sets the address at which a member is reached.
+    /// Changes a member's address.
     SetAddress(ReplicaId, String),
-    /// Sets a member's priority as a leader.
+    /// Changes a member's leadership priority.
     SetPriority(ReplicaId, u32),
-    /// Binds a member to its data directory (rule 13).
+    /// Binds a member to the id of its data directory, so that a wiped disk is recognized as a new
+    /// identity.
     Bind(ReplicaId, u64),
     /// Sets the timeouts of all replicas.
     SetTiming(Timing),
-    /// Lets a member that has lost its data only learn, until it has caught up again. The position is the newest that it still has.
+    /// Demotes a member that lost its data to learner until it has caught up. The position is the
+    /// last entry that it still has.
     Renew(ReplicaId, Position),
 }
 
-/// The state that a replica restores from its storage when it starts.
+/// The state that a replica loads from storage at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Restored {
     /// The hard state.
     pub hard_state: HardState,
-    /// Where the log begins.
+    /// The metadata of the snapshot that precedes the log.
     pub base: Base,
-    /// The first position of each term above the base, in order.
+    /// The first position of each term after the snapshot, in order.
     pub terms: Vec<Position>,
-    /// The last index of the log. It is the base's index if the log has no entries.
+    /// The last index of the log, or the snapshot index if the log is empty.
     pub last: u64,
-    /// The membership entries above the base, in order.
+    /// The membership entries after the snapshot, in order.
     pub memberships: Vec<Entry>,
-    /// The newest entries up to `last`, as many as shall be kept in memory.
+    /// The most recent entries, ending at `last`, to keep in the cache.
     pub tail: Vec<Entry>,
 }

@@ -1,4 +1,4 @@
-//! Getters, the fingerprint, and the invariants of a replica.
+//! Accessors, state fingerprinting and invariant checks.
 
 use alloc::vec;
 use core::hash::{Hash, Hasher};
@@ -12,13 +12,13 @@ use crate::{Config, Membership, Now, Outputs, Position, ReplicaId, State};
 /// A follower that is in contact with its leader.
 #[derive(Clone, Copy, Debug)]
 pub struct Follower {
-    /// Its id.
+    /// The follower's id.
     pub id: ReplicaId,
-    /// The index up to which its log equals the leader's.
+    /// The highest index known to be replicated on the follower.
     pub match_index: u64,
-    /// When its log last matched further, or it came back, on the monotonic clock.
+    /// When `match_index` last advanced or the follower reconnected, on the monotonic clock.
     pub progress_at: u64,
-    /// If it needs a snapshot in place of entries: the least index of one that serves it.
+    /// The minimum index of the snapshot that the follower needs, if it needs one.
     pub needs_snapshot: Option<u64>,
 }
 
@@ -50,28 +50,28 @@ impl Raft {
         self.common.leader
     }
 
-    /// Returns the membership in force: the newest in the log.
+    /// Returns the membership in effect, which is the latest one in the log.
     pub fn membership(&self) -> &Membership {
         self.common.log.membership()
     }
 
-    /// Returns the membership in force if it is committed and no change is under way.
+    /// Returns the current membership if it is committed and no change is in progress.
     pub fn settled_membership(&self) -> Option<&Membership> {
         let is_committed = self.common.log.membership_index() <= self.common.committed;
         let newest = self.common.log.membership();
         (is_committed && !newest.is_joint()).then_some(newest)
     }
 
-    /// Returns the last contact with the group, on the monotonic clock.
+    /// Returns the time of the last contact with the cluster, on the monotonic clock.
     ///
-    /// For a follower, this is when the last message from its leader arrived. For a leader, it is when the requests
-    /// were sent that a quorum had answered by the last heartbeat. Without any contact, it is when the replica started
-    /// or was elected.
+    /// On a follower, this is when the last message from the leader arrived. On the leader, it is
+    /// the send time of the latest requests that a quorum had acknowledged as of the last
+    /// heartbeat. Before any contact, it is when the replica started or was elected.
     pub fn last_contact(&self) -> u64 {
         self.common.last_contact
     }
 
-    /// Returns when this replica campaigns unless it hears a leader, on the monotonic clock. `u64::MAX` means never.
+    /// Returns when the election timer expires, on the monotonic clock. `u64::MAX` means never.
     pub fn election_at(&self) -> u64 {
         match self.state {
             ServerState::Leader(_) => u64::MAX,
@@ -79,7 +79,8 @@ impl Raft {
         }
     }
 
-    /// Returns all followers, if this replica leads. Those without contact for an election timeout are left out.
+    /// Returns the followers that have responded within the last election timeout. The result is
+    /// empty unless this replica is the leader.
     pub fn followers(&self) -> impl Iterator<Item = Follower> {
         let leader = match &self.state {
             ServerState::Leader(leader) => Some(leader),
@@ -95,38 +96,38 @@ impl Raft {
         })
     }
 
-    /// Returns the index up to which all entries are committed.
+    /// Returns the commit index.
     pub fn committed(&self) -> u64 {
         self.common.committed
     }
 
-    /// Returns the index up to which the state machine has applied all entries.
+    /// Returns the index of the last entry applied to the state machine.
     pub fn applied(&self) -> u64 {
         self.common.log.applied
     }
 
-    /// Returns the index up to which all entries are durable on this replica.
+    /// Returns the index of the last entry that is durable on this replica.
     pub fn durable(&self) -> u64 {
         self.common.log.durable()
     }
 
-    /// Returns the last log entry.
+    /// Returns the position of the last log entry.
     pub fn last(&self) -> Position {
         self.common.log.last()
     }
 
-    /// Returns the last entry that a snapshot covers. The log begins after it.
+    /// Returns the position of the last entry included in the snapshot. The log starts after it.
     pub fn base(&self) -> Position {
         self.common.log.base()
     }
 
-    /// Returns the term of the entry at `index`, if the log has it.
+    /// Returns the term of the entry at `index`, if the log contains it.
     pub fn term_at(&self, index: u64) -> Option<u64> {
         self.common.log.term_at(index)
     }
 
-    /// Hashes the whole state except the random generator, with all times relative to now. Replicas with equal
-    /// fingerprints behave alike. Take the outputs first.
+    /// Hashes the entire state except the random number generator, with all times relative to now.
+    /// Replicas with equal fingerprints behave identically. Take the outputs before calling this.
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
         let mut copy = self.clone();
         copy.make_times_relative();
@@ -161,7 +162,8 @@ impl Raft {
             }
             for peer in leader.progress.values_mut() {
                 times.extend([&mut peer.last_contact, &mut peer.lease_until]);
-                // The length of the log depends on it, and what a leader does whose disk hangs. The model has neither.
+                // This affects only log retention and a leader with a stalled disk, and the model
+                // checker covers neither.
                 peer.progress_at = 0;
                 times.extend(&mut peer.advanced_at);
             }
@@ -173,10 +175,11 @@ impl Raft {
         }
     }
 
-    /// Checks what must be true between two inputs.
+    /// Checks the invariants that must hold between inputs.
     ///
     /// # Panics
-    /// If it is not.
+    ///
+    /// Panics if an invariant is violated.
     pub fn check_invariants(&self) {
         let common = &self.common;
         let (base, last) = (common.log.base().index, common.log.last().index);

@@ -1,5 +1,5 @@
-//! The leader: how it begins its term, what it does at every heartbeat, and when it steps down (rule 6).
-//! `replication.rs` has its log replication.
+//! The leader's lifecycle: the start of its term, its periodic work, and the conditions for
+//! stepping down. Log replication is in `replication.rs`.
 
 use alloc::collections::BTreeMap;
 
@@ -12,28 +12,30 @@ use crate::raft::Common;
 use crate::transfer::Transfer;
 use crate::{Entry, EntryKind, Position, Proposal, ReplicaId, StepDown, codec_struct};
 
-/// The state of a leader (Raft, figure 2: volatile state on leaders).
+/// Volatile state on leaders (Raft Figure 2).
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Leader {
-    /// The progress of each other member.
+    /// The replication progress of each other member.
     pub(crate) progress: BTreeMap<ReplicaId, Progress>,
-    /// The first index of this term.
+    /// The index of the first entry of this term.
     pub(crate) term_start: u64,
-    /// The bytes of all uncommitted entries.
+    /// The total size of all uncommitted entries.
     pub(crate) uncommitted_bytes: usize,
-    /// The prefixes of the proposals' numbers in this term.
+    /// The proposal number prefixes seen in this term.
     pub(crate) prefixes: BTreeMap<u32, Prefix>,
-    /// The leadership transfer that is under way.
+    /// The leadership transfer in progress.
     pub(crate) transfer: Option<Transfer>,
-    /// The last replica that got a TimeoutNow in this term.
+    /// The last replica that was sent TimeoutNow in this term.
     pub(crate) last_transferee: Option<ReplicaId>,
-    /// A committed index that this leader's own disk has not flushed, and since when.
+    /// A committed index that the leader's own disk has not synced yet, and when this was first
+    /// observed.
     pub(crate) disk_behind: Option<(u64, u64)>,
-    /// When an entry was last committed, or all entries were.
+    /// When the commit index last advanced, or when the log was last fully committed.
     pub(crate) committed_at: u64,
-    /// The last index at the last heartbeat. A follower that has it has caught up.
+    /// The last log index as of the previous heartbeat. A follower that has reached it counts as
+    /// caught up.
     pub(crate) last_at_heartbeat: u64,
-    /// Before this time, leadership is not transferred to a voter with a higher priority.
+    /// The earliest time for a leadership transfer to a voter with a higher priority.
     pub(crate) no_priority_transfer_before: u64,
 }
 
@@ -45,8 +47,8 @@ codec_struct! {
 }
 
 impl Leader {
-    /// Begins a term with an empty entry, because entries of earlier terms can only commit together with one of this
-    /// term (Raft, section 8).
+    /// Starts the term with a no-op entry, because entries from earlier terms can only be committed
+    /// together with an entry from the current term (Raft §8).
     pub(crate) fn new(common: &mut Common) -> Self {
         let (now, last) = (common.now.monotonic, common.log.last().index);
         let members = common.log.membership().members.iter();
@@ -62,14 +64,15 @@ impl Leader {
             ..Self::default()
         };
         leader.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
-        // The commit of this entry tells each follower that its proposals to former leaders are lost.
+        // Once this entry is committed, followers can conclude that their outstanding proposals to
+        // earlier leaders were lost.
         for progress in leader.progress.values_mut() {
             progress.awaited_commit = leader.term_start;
         }
         leader
     }
 
-    /// Appends an entry to this leader's log. It is sent when the outputs are taken.
+    /// Appends an entry to the leader's log. It is replicated when the outputs are taken.
     pub(crate) fn append(&mut self, common: &mut Common, number: u64, proposal: Proposal) {
         let entry = Entry {
             position: Position::new(common.log.last().index + 1, common.term),
@@ -83,7 +86,7 @@ impl Leader {
         common.append_entry(entry);
     }
 
-    /// Handles a message whose sender has the same term.
+    /// Handles a message from the current term.
     pub(crate) fn handle(&mut self, common: &mut Common, from: ReplicaId, body: Body) {
         match body {
             Body::AppendEntriesReply(reply) => {
@@ -96,10 +99,10 @@ impl Leader {
                 common.take_question(from, number, question);
             }
             Body::Ask(..) => {}
-            // A term has only one leader, and it needs no snapshot.
+            // A term has only one leader, and the leader never needs a snapshot.
             Body::AppendEntries(_) | Body::Heartbeat(_) => {}
             Body::TimeoutNow | Body::InstallSnapshot(_) | Body::BeginLogAfter(_) => {}
-            // These answer requests from before this replica led.
+            // Replies to requests that were sent before this replica became leader.
             Body::RequestVoteReply(_) | Body::ForwardRefused(..) => {}
             Body::ReadIndexReply { .. } | Body::Answer(..) => {}
             // `raft.rs` handles these in any term.
@@ -108,13 +111,13 @@ impl Leader {
         }
     }
 
-    /// Does the work that is due at every heartbeat.
+    /// Performs the leader's periodic work, once per heartbeat interval.
     pub(crate) fn heartbeat_timeout(&mut self, common: &mut Common) {
         let now = common.now.monotonic;
         self.transfer.take_if(|transfer| now >= transfer.until);
         self.hand_over_if_unable_to_lead(common);
         if self.transfer.is_none() {
-            // A transfer that has failed may have held it up.
+            // A failed transfer may have delayed a membership change.
             self.continue_change(common);
             self.bind_and_promote_members(common);
         }
@@ -125,7 +128,8 @@ impl Leader {
         common.schedule_heartbeat();
     }
 
-    /// Returns why this leader must step down, if it must. Otherwise it would keep others from leading.
+    /// Returns the reason why the leader must step down, if any. A leader that cannot make progress
+    /// would otherwise prevent the election of one that can.
     pub(crate) fn reason_to_step_down(&mut self, common: &mut Common) -> Option<StepDown> {
         let now = common.now.monotonic;
         let election = common.config.timing.election_nanos();
@@ -153,8 +157,9 @@ impl Leader {
         }
     }
 
-    /// Notes the committed index if this leader's own disk has not flushed it. The note stays until that index is
-    /// flushed, so a disk that is always a little behind does not count as one that hangs.
+    /// Records the commit index if the leader's own disk has not synced it yet. The record is
+    /// cleared once that index is synced, so a disk that always lags slightly is not mistaken for a
+    /// stalled one.
     fn watch_own_disk(&mut self, common: &Common) {
         let (committed, durable) = (common.committed, common.log.durable());
         self.disk_behind.take_if(|(index, _)| *index <= durable);
@@ -163,13 +168,14 @@ impl Leader {
         }
     }
 
-    /// Returns when a quorum last took new entries. That is now, if a quorum has the next entry to commit.
+    /// Returns when a quorum last accepted new entries, or the current time if a quorum already has
+    /// the next entry to commit.
     fn quorum_advanced_at(&self, common: &Common) -> u64 {
         let now = common.now.monotonic;
-        // Rule 4: an entry of an earlier term does not commit alone.
+        // An entry from an earlier term cannot be committed on its own.
         let next = self.term_start.max(common.committed + 1);
-        // This leader counts, unless its own disk lacks the next entry and the others are a quorum without it: then
-        // another leader could commit.
+        // Count the leader itself, unless its disk lacks the next entry and the others form a
+        // quorum without it. In that case, another leader could commit.
         let others = self.reached_by_quorum(common, 0, |peer| peer.last_contact);
         let others_suffice = now < others + common.config.timing.election_nanos();
         let counts = common.log.durable() >= next || !others_suffice;
@@ -183,8 +189,8 @@ impl Leader {
         })
     }
 
-    /// An elected replica that isn't able to lead has to bring the log of a successor up to date. Returns since when its
-    /// disk has not given it the entries for that, or the present time.
+    /// Returns since when an ineligible leader has been waiting for its disk to read the entries
+    /// that a successor needs, or the current time if it is not waiting.
     fn successor_waits_since(&self, common: &Common) -> u64 {
         let waits = |id: ReplicaId, peer: &Progress| {
             peer.could_take_over(common, id)
@@ -196,7 +202,8 @@ impl Leader {
         since.unwrap_or(common.now.monotonic)
     }
 
-    /// Whether a membership in which this leader does not vote is committed, and another could have taken over.
+    /// Returns whether the leader's removal from the voters is committed and it has attempted a
+    /// leadership transfer.
     fn has_left(&self, common: &Common) -> bool {
         let is_committed = common.log.membership_index() <= common.committed;
         let has_handed_over = self.last_transferee.is_some();

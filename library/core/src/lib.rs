@@ -1,15 +1,25 @@
 //! The Raft algorithm of [Little Raft](https://docs.rs/littleraft), without I/O, threads or clocks.
 //!
-//! A [`Raft`] is one replica. Its inputs ([`Raft::step`]) are messages, proposals, finished writes, and the time. Its
-//! outputs ([`Raft::outputs`]) are messages to send, entries to write, and entries to apply. The same inputs give the
-//! same outputs on every machine.
+//! A [`Raft`] is one replica, implemented as a deterministic state machine. Its inputs
+//! ([`Raft::step`]) are messages, proposals, completed writes and the current time. Its outputs
+//! ([`Raft::outputs`]) are messages to send, entries to write and entries to apply.
 //!
-//! Reading order, with the [paper](https://raft.github.io/raft.pdf) open: `raft.rs` has the state, and calls the parts
-//! of the algorithm. `election.rs` elects a leader. `leader.rs`, `replication.rs`, `progress.rs` and `follower.rs`
-//! replicate the log. `log.rs` and `disk.rs` keep it, and `proposals.rs` brings commands into it.
-//! Then, in any order: `membership.rs`, `standing/` (who takes part, and who doesn't),
-//! `snapshot.rs`, `reads.rs`, `transfer.rs`. `docs/tutorials/tour/index.md` names the function for each line of the paper's figure 2.
-//! `ARCHITECTURE.md` lists the safety rules that comments cite by their numbers.
+//! # Reading guide
+//!
+//! If you are learning Raft, start with the tour in `docs/tutorials/tour/`, which also maps Figure
+//! 2 of the [paper](https://raft.github.io/raft.pdf) to functions. Otherwise, read in this order:
+//!
+//! 1. `raft.rs`: the state, and the dispatch of inputs.
+//! 2. `election.rs`: leader election and pre-vote.
+//! 3. `leader.rs`, `replication.rs`, `progress.rs` and `follower.rs`: log replication.
+//! 4. `log.rs`, `disk.rs` and `outbox.rs`: the log and persistence.
+//! 5. `proposals.rs` and `reads.rs`: client requests.
+//! 6. `snapshot.rs`, `membership.rs`, `transfer.rs` and `witness.rs`: the extensions.
+//! 7. `standing/`: eligibility after bootstrap, removal or data loss.
+//!
+//! Comments cite the paper as "Raft", and Diego Ongaro's
+//! [dissertation](https://github.com/ongardie/dissertation) as "thesis". A *full replica* is a
+//! voter that is not a witness.
 
 #![no_std]
 #![forbid(unsafe_code)]

@@ -1,4 +1,5 @@
-//! The log: the terms of all its entries, the newest entries, and how far it is durable.
+//! The in-memory view of the log: the terms of all entries, a cache of recent entries, and the
+//! durable index.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -6,26 +7,29 @@ use alloc::vec::Vec;
 
 use crate::{Apply, Base, Chunks, Entry, Membership, Position, Restored, codec_struct};
 
-/// The log of a replica. Older entries are only in storage.
+/// A replica's log. Entries that are not cached must be read from storage.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Log {
-    /// The base (a snapshot covers all entries up to it), then the first position of each later term. Invariant: never
+    /// The snapshot position, followed by the first position of each later term. Invariant: never
     /// empty.
     terms: Vec<Position>,
-    /// The first positions of the last terms up to the base, as in [`Base`].
+    /// The first positions of the most recent terms in the snapshot, as in [`Base`].
     terms_before: Vec<Position>,
-    /// The membership at the base, then those in the log, each with its index. Invariant: never empty.
+    /// The snapshot's membership, followed by those in the log, each with its index. Invariant:
+    /// never empty.
     memberships: Vec<(u64, Membership)>,
-    /// The newest entries. Invariant: they are consecutive up to `last`, and include all entries that are not durable.
+    /// The most recent entries. Invariant: they are consecutive, end at `last`, and include every
+    /// entry that is not yet durable.
     cache: Chunks,
     last: u64,
-    /// The latest time of all entries so far.
+    /// The highest entry timestamp so far.
     pub(crate) time: u64,
     /// All entries up to this index are durable. Invariant: `base.index <= durable <= last`.
     durable: u64,
-    /// The writes that are not flushed yet: the number of each, and the last index that is durable after it.
+    /// The writes that are not synced yet, each with its number and the last index that it makes
+    /// durable.
     writing: VecDeque<(u64, u64)>,
-    /// The first index that no write contains yet.
+    /// The first index that is not yet part of a write.
     unwritten: u64,
     /// The state machine has applied all entries up to this index.
     pub(crate) applied: u64,
@@ -35,8 +39,9 @@ codec_struct! {
     Log { terms, terms_before, memberships, cache, last, time, durable, writing, unwritten, applied }
 }
 
-/// Returns the term of the entry at `index`, if it is the base of a log or in it. `terms` are the first positions of the terms after
-/// the base, in order, and `last` is the last index.
+/// Returns the term of the entry at `index`, if it lies between the snapshot position `base` and
+/// the index `last`, inclusive. `terms` lists the first position of each term after the snapshot,
+/// in order.
 pub fn term_at(base: Position, terms: &[Position], last: u64, index: u64) -> Option<u64> {
     let begun = terms.partition_point(|first| first.index <= index);
     let term = begun.checked_sub(1).map_or(base.term, |at| terms[at].term);
@@ -44,14 +49,16 @@ pub fn term_at(base: Position, terms: &[Position], last: u64, index: u64) -> Opt
 }
 
 impl Restored {
-    /// Returns the term of the entry at `index`, if it is the base or in the log.
+    /// Returns the term of the entry at `index`, if it is in the log or is the snapshot's last
+    /// entry.
     pub fn term_at(&self, index: u64) -> Option<u64> {
         term_at(self.base.position, &self.terms, self.last, index)
     }
 }
 
 impl Log {
-    /// The memberships above the base are added by [`append_membership`](Self::append_membership).
+    /// Creates the log. The caller adds the memberships after the snapshot with
+    /// [`append_membership`](Self::append_membership).
     pub(crate) fn new(restored: Restored) -> Self {
         let (base, last) = (restored.base, restored.last);
         let mut cache = Chunks::default();
@@ -70,12 +77,11 @@ impl Log {
         }
     }
 
-    /// The last entry that a snapshot covers. The log begins after it.
+    /// Returns the position of the last entry included in the snapshot. The log starts after it.
     pub(crate) fn base(&self) -> Position {
         self.terms[0]
     }
 
-    /// The last entry.
     pub(crate) fn last(&self) -> Position {
         Position::new(self.last, self.terms[self.terms.len() - 1].term)
     }
@@ -84,7 +90,8 @@ impl Log {
         self.durable
     }
 
-    /// Returns the term of the entry at `index`, if it is the base or in the log.
+    /// Returns the term of the entry at `index`, if it is in the log or is the snapshot's last
+    /// entry.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
         term_at(self.base(), &self.terms[1..], self.last, index)
     }
@@ -93,23 +100,26 @@ impl Log {
         self.term_at(position.index) == Some(position.term)
     }
 
-    /// Returns the position at `index`, or the base if the log doesn't reach there.
+    /// Returns the position at `index`, or the snapshot position if the log does not contain
+    /// `index`.
     pub(crate) fn position_at(&self, index: u64) -> Position {
         let term = self.term_at(index);
         term.map_or(self.base(), |term| Position::new(index, term))
     }
 
-    /// Whether the log has all these entries. Those that were read from storage may have been replaced meanwhile.
+    /// Returns whether the log still contains all of `entries`, which may have been overwritten
+    /// while they were read from storage.
     pub(crate) fn has_all(&self, entries: &[Entry]) -> bool {
         let mut positions = entries.iter().map(|entry| entry.position);
         positions.all(|at| at.index > self.base().index && self.contains(at))
     }
 
-    /// Returns the last position at or below `limit.index` whose term is not above `limit.term`, or the base if there
-    /// is none.
+    /// Returns the last position at or below `limit.index` whose term is at most `limit.term`, or
+    /// the snapshot position if there is none.
     ///
-    /// If another log has the entry `limit` and this one does not, the logs can only be equal up to this position. So a
-    /// search for the last common entry skips a whole term at a time (Raft, end of section 5.3).
+    /// If another log contains `limit` and this one does not, the two can match only up to the
+    /// returned position. The search for the last common entry can therefore skip an entire term at
+    /// a time (end of Raft §5.3).
     pub(crate) fn find_conflict_by_term(&self, limit: Position) -> Position {
         let mut index = limit.index.min(self.last);
         for first_of_term in self.terms.iter().rev() {
@@ -124,23 +134,24 @@ impl Log {
         Position::new(limit.index.min(self.base().index), self.base().term)
     }
 
-    /// Returns the membership in force: the newest in the log (rule 5).
+    /// Returns the membership in effect, which is the latest one in the log, whether or not it is
+    /// committed (Raft §6).
     pub(crate) fn membership(&self) -> &Membership {
         self.membership_at(u64::MAX)
     }
 
-    /// Returns the index of the newest membership.
+    /// Returns the index of the latest membership.
     pub(crate) fn membership_index(&self) -> u64 {
         self.memberships[self.memberships.len() - 1].0
     }
 
-    /// Returns the membership in force at `index`.
+    /// Returns the membership in effect at `index`.
     pub(crate) fn membership_at(&self, index: u64) -> &Membership {
         let newest = self.memberships_up_to(index).last();
         newest.unwrap_or(&self.memberships[0].1)
     }
 
-    /// Returns the memberships up to `index`, from the one at the base on.
+    /// Returns the memberships up to `index`, starting with the snapshot's.
     pub(crate) fn memberships_up_to(&self, index: u64) -> impl Iterator<Item = &Membership> {
         let memberships = self.memberships.iter();
         memberships
@@ -148,15 +159,15 @@ impl Log {
             .map(|(_, membership)| membership)
     }
 
-    /// Returns the first index at which the members are known. A replica that joined later doesn't know the initial members: it
-    /// knows the members only from the first membership in its log on.
+    /// Returns the first index at which the membership is known. A replica that joined later does
+    /// not have the initial membership, so for it this is the first membership entry in its log.
     pub(crate) fn members_known_from(&self) -> u64 {
         let mut memberships = self.memberships.iter();
         let first = memberships.find(|(_, membership)| !membership.members.is_empty());
         first.map_or(u64::MAX, |(index, _)| *index)
     }
 
-    /// Returns the base of a log that begins after `index`.
+    /// Returns the metadata for a snapshot at `index`.
     pub(crate) fn base_at(&self, index: u64) -> Base {
         let mut base = Base {
             position: self.base(),
@@ -172,7 +183,7 @@ impl Log {
         base
     }
 
-    /// Notes that the entry at `index` is this membership.
+    /// Records the membership contained in the entry at `index`.
     pub(crate) fn append_membership(&mut self, index: u64, membership: Membership) {
         self.memberships.push((index, membership));
     }
@@ -189,8 +200,8 @@ impl Log {
 
     fn advance_last(&mut self, entry: &Entry) {
         let (Position { index, term }, last) = (entry.position, self.last());
-        assert!(index == last.index + 1, "{index} does not follow {last}");
-        assert!(term >= last.term, "term {term} is lower than in {last}");
+        assert!(index == last.index + 1, "entry {index} does not follow {last}");
+        assert!(term >= last.term, "term {term} is lower than that of the last entry {last}");
         if term > last.term {
             self.terms.push(entry.position);
         }
@@ -198,17 +209,18 @@ impl Log {
         self.time = self.time.max(entry.time);
     }
 
-    /// Removes all entries from `index` on.
+    /// Removes the entry at `index` and all later entries.
     pub(crate) fn truncate(&mut self, index: u64) {
         let base = self.base().index;
-        assert!(index > base, "{index} is covered by the snapshot of {base}");
+        assert!(index > base, "entry {index} is covered by the snapshot at {base}");
         self.cache.truncate(index);
         self.terms.retain(|first| first.index < index);
         self.memberships.retain(|(at, _)| *at < index);
         self.set_last(index - 1);
     }
 
-    /// A write that is under way may contain removed entries. They no longer count when it is flushed.
+    /// Shortens the log. Pending writes may contain removed entries, which must not count as
+    /// durable when those writes complete.
     fn set_last(&mut self, last: u64) {
         self.last = last;
         self.durable = self.durable.min(last);
@@ -218,11 +230,13 @@ impl Log {
         }
     }
 
-    /// Lets the log begin after `base`. If the log has that entry, the entries after it stay. Otherwise all are removed
-    /// (Raft, figure 13, steps 6 and 7).
+    // ANCHOR: begin_after
+    /// Moves the start of the log past the snapshot `base`. If the log contains the snapshot's last
+    /// entry, the entries after it are retained. Otherwise, the entire log is discarded (Raft
+    /// Figure 13, steps 6 and 7).
     pub(crate) fn begin_after(&mut self, base: &Base) {
         let index = base.position.index;
-        assert!(index >= self.base().index, "the base never goes back");
+        assert!(index >= self.base().index, "the snapshot index must not decrease");
         let keeps_rest = self.contains(base.position);
         self.terms.retain(|first| keeps_rest && first.index > index);
         self.terms.insert(0, base.position);
@@ -238,20 +252,21 @@ impl Log {
         // The snapshot is durable.
         self.durable = self.durable.max(index);
     }
+    // ANCHOR_END: begin_after
 
     pub(crate) fn has_unwritten(&self) -> bool {
         self.unwritten <= self.last
     }
 
-    /// Returns the entries that no write contains yet, for the write with this number.
+    /// Assigns all unwritten entries to the write `number` and returns them.
     pub(crate) fn take_unwritten(&mut self, number: u64) -> Arc<[Entry]> {
         let entries = self.cached(self.unwritten, usize::MAX);
         self.unwritten = self.last + 1;
         self.writing.push_back((number, self.last));
-        entries.expect("entries that are not durable are cached")
+        entries.expect("entries that are not durable should be cached")
     }
 
-    /// All writes up to this number are durable.
+    /// Records that all writes up to `number` are durable.
     pub(crate) fn flushed(&mut self, number: u64) {
         let count = self.writing.partition_point(|(write, _)| *write <= number);
         for (_, durable) in self.writing.drain(..count) {
@@ -259,32 +274,34 @@ impl Log {
         }
     }
 
-    /// Drops the oldest cached entries beyond `bytes_max`, but only those that are durable and committed.
+    /// Evicts the oldest entries until the cache fits into `bytes_max`. Only entries that are both
+    /// durable and committed are evicted.
     pub(crate) fn shrink_cache(&mut self, bytes_max: usize, committed: u64) {
         self.cache.shrink(bytes_max, committed.min(self.durable));
     }
 
-    /// Returns the index of the oldest cached entry. It is one past the last entry if there is none.
+    /// Returns the index of the oldest cached entry, or the last index plus one if the cache is
+    /// empty.
     pub(crate) fn cached_from(&self) -> u64 {
         let begin = self.cache.begin().unwrap_or(self.last + 1);
         begin.max(self.base().index + 1)
     }
 
-    /// Returns the bytes of the cached entries from `first` to `last`.
+    /// Returns the total size of the cached entries from `first` to `last`.
     pub(crate) fn cached_bytes(&self, first: u64, last: u64) -> usize {
         let entries = self.cache.from(first);
         let entries = entries.take_while(|entry| entry.position.index <= last);
         entries.map(Entry::bytes).sum()
     }
 
-    /// Returns the entries from `first` on: at least one, and as many as fit into `bytes_max`. `None` if the first is
-    /// not cached.
+    /// Returns entries starting at `first`, up to `bytes_max` bytes but at least one. Returns
+    /// `None` if `first` is not cached.
     pub(crate) fn cached(&mut self, first: u64, bytes_max: usize) -> Option<Arc<[Entry]>> {
         (first >= self.cached_from()).then(|| self.cache.get(first, self.last, bytes_max))
     }
 
-    /// Returns entries from `first` to `last` for the state machine: at least one, and as many as fit into `bytes_max`.
-    /// If they are not cached, they must be read from storage.
+    /// Returns a batch to apply from `first` to `last`, up to `bytes_max` bytes but at least one
+    /// entry. If the entries are not cached, returns the range to read from storage.
     pub(crate) fn batch_to_apply(&mut self, first: u64, last: u64, bytes_max: usize) -> Apply {
         let cached_from = self.cached_from();
         if first >= cached_from {

@@ -1,15 +1,16 @@
-//! Cluster membership changes by joint consensus (Raft, section 6; thesis, chapter 4).
+//! Cluster membership changes by joint consensus (Raft §6; thesis, chapter 4).
 //!
 //! ```text
-//!   stable --- change of the voters ---> joint --- joint membership committed ---> stable
+//!   stable --- change of the voters ---> joint --- joint entry is committed ---> stable
 //!      ^                                 (decisions need a majority of the old and of the new voters)
 //!      +--- any other change
 //! ```
 //!
-//! A new member first only learns. The leader gives it its vote once it has caught up. If it replaces another member, that one leaves
-//! in the same joint change.
+//! A new member starts as a learner, and the leader promotes it once it has caught up. If it
+//! replaces another member, that member is removed in the same joint change.
 //!
-//! Upholds rule 5: a membership is in force from the moment it is in the log, and there is one change at a time.
+//! A membership takes effect as soon as it is appended to the log, and only one change can be in
+//! progress at a time.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -24,7 +25,7 @@ use crate::{
 };
 
 impl Membership {
-    /// The membership of a new group with these initial members.
+    /// Returns the membership of a new cluster with the given initial members.
     pub fn initial(members: impl IntoIterator<Item = Member>) -> Self {
         let mut members: Vec<Member> = members.into_iter().collect();
         members.sort_by_key(|member| member.id);
@@ -40,27 +41,30 @@ impl Membership {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// Whether `id` votes, by its current or next role.
+    /// Returns whether `id` is a voter in its current or next role.
     pub fn is_voter(&self, id: ReplicaId) -> bool {
         self.voters().any(|voter| voter == id)
     }
 
-    /// Returns all members that vote, by their current or next role.
+    /// Returns all members that are voters in their current or next role.
     pub fn voters(&self) -> impl Iterator<Item = ReplicaId> {
         let votes = |member: &&Member| [member.role, member.next_role].contains(&Some(Role::Voter));
         self.members.iter().filter(votes).map(|member| member.id)
     }
 
-    /// Whether a change of roles is under way, so that both the old and the new voters decide.
+    /// Returns whether this is a joint configuration, in which decisions need majorities of both
+    /// the old and the new voters.
     pub fn is_joint(&self) -> bool {
         let changes_role = |member: &Member| member.role != member.next_role;
         self.members.iter().any(changes_role)
     }
 
-    /// Returns the membership after these changes. It is joint if they change who votes.
+    /// Returns the membership that results from `changes`. It is a joint configuration if the set
+    /// of voters changes.
     ///
     /// # Errors
-    /// If one of the changes is not possible, or no voter that can lead would be left.
+    ///
+    /// Fails if a change is invalid, or if no voter that is eligible to lead would remain.
     pub fn changed(&self, changes: &[Change]) -> Result<Self, ChangeError> {
         if self.is_joint() {
             return Err(ChangeError::UnderWay);
@@ -115,7 +119,7 @@ impl Membership {
         Ok(())
     }
 
-    /// A new member begins as a learner, so that it can catch up before it votes (thesis, section 4.2.1).
+    /// Adds the member as a learner, so that it can catch up before it votes (thesis §4.2.1).
     fn add(&mut self, member: &Member) -> Result<(), ChangeError> {
         if self.member(member.id).is_some() {
             return Err(ChangeError::Known(member.id));
@@ -132,7 +136,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Checks the new addresses once all changes are made: two members may swap theirs.
+    /// Checks for duplicate addresses. This runs after all changes are applied, so that two members
+    /// can swap addresses.
     fn check_addresses(&self, changes: &[Change]) -> Result<(), ChangeError> {
         for change in changes {
             let (id, address) = match change {
@@ -153,8 +158,8 @@ impl Membership {
         member.ok_or(ChangeError::Unknown(id))
     }
 
-    /// Returns the changes by which a learner gets its vote, and whom it replaces leaves. Others that wait for the same place only
-    /// learn from then on.
+    /// Returns the changes that promote `learner` and remove the member that it replaces. Any other
+    /// learner that was to replace the same member remains a learner.
     pub fn promotion(&self, learner: ReplicaId) -> Vec<Change> {
         let replaced = self.member(learner).and_then(|member| member.replaces);
         let waits =
@@ -166,7 +171,7 @@ impl Membership {
         [votes].into_iter().chain(others).chain(leaves).collect()
     }
 
-    /// Returns the stable membership that follows a joint one.
+    /// Returns the membership that follows a joint configuration (C_new in the paper).
     pub fn leave_joint(&self) -> Self {
         self.next_version().with_next_roles()
     }
@@ -176,7 +181,7 @@ impl Membership {
         let ids: Vec<ReplicaId> = self.members.iter().map(|member| member.id).collect();
         for member in &mut self.members {
             member.role = member.next_role;
-            // Another may join later with the id of one that has left.
+            // A new member may later reuse the id of the removed one.
             member.replaces.take_if(|replaced| !ids.contains(replaced));
         }
         self
@@ -188,7 +193,7 @@ impl Membership {
         next
     }
 
-    /// Whether a correct leader could have made this membership.
+    /// Returns whether a correct leader could have created this membership.
     pub(crate) fn is_plausible(&self) -> bool {
         self.version < PLAUSIBLE_MAX
             && self
@@ -198,13 +203,16 @@ impl Membership {
 }
 
 impl Leader {
-    /// Rule 5: a leader changes the membership only after the previous change and an entry of its own term are
-    /// committed (Ongaro, "bug in single-server membership changes", raft-dev, 2015).
+    // ANCHOR: may_change_membership
+    /// Returns whether both the previous change and an entry from the leader's own term are
+    /// committed. For the second condition, see Ongaro, "bug in single-server membership changes",
+    /// raft-dev, 2015.
     fn may_change_membership(&self, common: &Common) -> bool {
         common.committed >= self.term_start.max(common.log.membership_index())
     }
+    // ANCHOR_END: may_change_membership
 
-    /// Appends the membership after these changes to the log.
+    /// Validates `changes` and appends the resulting membership to the log.
     pub(crate) fn change_membership(
         &mut self,
         common: &mut Common,
@@ -230,13 +238,16 @@ impl Leader {
         Ok(())
     }
 
-    /// Checks that the new voters can commit entries. Otherwise the group could never leave the joint membership.
+    /// Checks that the new voters can commit entries, because the cluster could otherwise never
+    /// leave the joint configuration.
     fn check_new_voters(&self, common: &Common, joint: &Membership) -> Result<(), ChangeError> {
         let (before, after) = (common.log.membership(), joint.leave_joint());
-        // Everybody has index 0. A new leader knows index 1 of a voter only by its answer.
+        // Every `match_index` starts at 0, and reaches 1 only after the voter has replied to this
+        // leader.
         let is_in_contact = |id: ReplicaId| self.has_caught_up(common, id, 0);
         let has_answered = |id: ReplicaId| self.has_caught_up(common, id, 1);
-        // A new voter must know that it is a member. Otherwise it would never ask for votes, and nobody else may be able to lead.
+        // A new voter must have the entry that made it a member. Otherwise, it would never start an
+        // election, even if it is the only eligible replica.
         let wanted = self.last_at_heartbeat.max(common.log.membership_index());
         let has_caught_up = |id: ReplicaId| self.has_caught_up(common, id, wanted);
         let mut new_voters = after.voters().filter(|id| !before.is_voter(*id));
@@ -248,7 +259,7 @@ impl Leader {
             let absent = after.voters().filter(|id| !is_in_contact(*id));
             Err(ChangeError::NoQuorum(absent.collect()))
         } else if !after.has_quorum(has_answered) {
-            // This leader is new, and has not heard from them yet.
+            // This leader was just elected and has not received their replies yet.
             Err(ChangeError::UnderWay)
         } else if !self.has_possible_successor(common, &after) {
             Err(ChangeError::NobodyToLead)
@@ -257,13 +268,13 @@ impl Leader {
         }
     }
 
-    /// Whether the member is in contact and has all entries up to `index` durably.
+    /// Returns whether the member is in contact and has persisted all entries up to `index`.
     pub(crate) fn has_caught_up(&self, common: &Common, id: ReplicaId, index: u64) -> bool {
         let peer = self.progress.get(&id);
         id == common.config.id || peer.is_some_and(|peer| peer.has_caught_up(common, index))
     }
 
-    /// Appends a membership to the log. It is in force at once.
+    /// Appends a membership to the log, where it takes effect immediately.
     fn append_membership(&mut self, common: &mut Common, number: u64, next: &Membership) {
         let (last, now) = (common.log.last().index, common.now.monotonic);
         for member in &next.members {
@@ -271,7 +282,7 @@ impl Leader {
                 .directory_id_of(member.id)
                 .is_some_and(|directory_id| !member.may_be(directory_id));
             if let Some(progress) = self.progress.get_mut(&member.id).filter(|_| is_other) {
-                // Rule 13: a new data directory counts only for what it has itself.
+                // A new data directory does not inherit the progress of the old one.
                 *progress = Progress::new(last, progress.last_contact);
             }
         }
@@ -285,13 +296,15 @@ impl Leader {
             }
         }
         self.progress.retain(|id, _| next.member(*id).is_some());
-        // With fewer voters, more entries and reads may have a quorum.
+        // With fewer voters, more entries and reads may now have a quorum.
         self.commit(common);
         self.confirm_reads(common);
     }
 
-    /// Leaves a joint membership when it is committed. During a transfer nothing is appended: the new leader would lack it, and
-    /// get no vote from whoever has it.
+    // ANCHOR: continue_change
+    /// Leaves the joint configuration once it is committed. This is postponed during a leadership
+    /// transfer, because the target would lack the new entry and could not get the votes of the
+    /// replicas that have it.
     pub(crate) fn continue_change(&mut self, common: &mut Common) {
         if self.transfer.is_some() || !self.may_change_membership(common) {
             return;
@@ -302,12 +315,13 @@ impl Leader {
             self.append_membership(common, 0, &next);
         }
     }
+    // ANCHOR_END: continue_change
 
-    /// Every heartbeat: binds members to their data directories once these are known (rule 13), and promotes a learner that has
-    /// caught up. What is refused is tried again at the next heartbeat.
+    /// Binds members to their data directories once these are known, and promotes a learner that
+    /// has caught up. Runs at every heartbeat, so rejected changes are retried.
     pub(crate) fn bind_and_promote_members(&mut self, common: &mut Common) {
         let bindings = self.bindings(common);
-        // A learner whose promotion is refused holds up neither the others nor the bindings.
+        // A rejected promotion must not block other promotions or the bindings.
         let promotions = self.promotions(common).into_iter().chain([Vec::new()]);
         let changes = promotions.map(|promotion| [&bindings[..], &promotion].concat());
         let mut changes = changes.filter(|changes| !changes.is_empty());
@@ -321,7 +335,8 @@ impl Leader {
         unbound.filter_map(|member| bind(member.id)).collect()
     }
 
-    /// A learner has caught up when it has all entries that the log had at the last heartbeat.
+    /// Returns the changes for each pending learner that has caught up with the log as of the last
+    /// heartbeat.
     fn promotions(&self, common: &Common) -> Vec<Vec<Change>> {
         let membership = common.log.membership();
         let waiting = membership.members.iter().filter(|member| {
@@ -345,15 +360,18 @@ impl Common {
         self.log.append_all(entries);
     }
 
-    /// Rule 5: a membership is in force from the moment it is in the log.
+    // ANCHOR: append_if_membership
+    /// Activates the membership in `entry`, if any. A membership takes effect when it is appended,
+    /// not when it is committed (Raft §6).
     pub(crate) fn append_if_membership(&mut self, entry: &Entry) {
         if let Some(membership) = entry.membership() {
             self.enter_membership(&membership);
             self.log.append_membership(entry.position.index, membership);
         }
     }
+    // ANCHOR_END: append_if_membership
 
-    /// Adapts this replica to a membership that comes into force.
+    /// Updates this replica's state for a membership that takes effect.
     pub(crate) fn enter_membership(&mut self, membership: &Membership) {
         self.check_witness(membership);
         self.update_peers(membership);
@@ -361,8 +379,8 @@ impl Common {
 }
 
 impl Entry {
-    /// Returns the membership in this entry. `None` for other kinds of entries, and if the payload is no possible
-    /// membership.
+    /// Returns the membership in this entry, or `None` if the entry is of another kind or its
+    /// payload is invalid.
     pub fn membership(&self) -> Option<Membership> {
         if self.kind != EntryKind::Membership {
             return None;
@@ -372,7 +390,7 @@ impl Entry {
     }
 }
 
-/// CRC-32C, computed bit by bit because memberships are rare and short.
+/// Computes a CRC-32C bit by bit, which is fast enough because memberships are rare and short.
 fn crc32c(payload: &[u8]) -> u32 {
     let shift = |crc: u32| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg());
     let step = |crc, byte: &u8| (0..8).fold(crc ^ u32::from(*byte), |crc, _| shift(crc));

@@ -1,4 +1,5 @@
-//! The messages between replicas: the paper's RPCs as pairs of a request and a reply, in one envelope.
+//! The messages between replicas. Each RPC of the paper is a request and a reply, sent in a common
+//! envelope.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -9,8 +10,8 @@ use crate::{Base, Entry, Position, Proposal, Refusal, ReplicaId, codec_enum, cod
 
 /// A message from one replica to another.
 ///
-/// The envelope says which replica, data directory and start it comes from and is meant for, so that a late or
-/// misdirected message is recognized (rule 7).
+/// The envelope identifies the replicas, their data directories and the sender's incarnation, so
+/// that stale or misdirected messages can be detected.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Message {
     /// The cluster that both replicas belong to.
@@ -21,12 +22,12 @@ pub struct Message {
     pub to: ReplicaId,
     /// The id of the sender's data directory.
     pub from_directory_id: u64,
-    /// The version of the sender's newest membership, if that binds it to this data directory, and it has joined or was renewed.
-    /// Else zero.
+    /// The version of the sender's latest membership, if the sender joined or was re-admitted and
+    /// that membership binds it to this data directory. Otherwise zero.
     pub bound_in: u64,
     /// The id of the recipient's data directory, if the sender knows it.
     pub to_directory_id: Option<u64>,
-    /// The number of the sender's current start, as in [`Config::boot`](crate::Config::boot).
+    /// The sender's incarnation number; see [`Config::boot`](crate::Config::boot).
     pub boot: u64,
     /// The sender's term.
     pub term: u64,
@@ -34,77 +35,81 @@ pub struct Message {
     pub body: Body,
 }
 
-/// How a message should be delivered, relative to others.
+/// The delivery class of a message, which determines its ordering relative to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
-    /// Small messages that are useless when they are late: votes, heartbeats, replies, reads. They may overtake all
-    /// others.
+    /// Small, latency-sensitive messages: votes, heartbeats, replies and reads. They may overtake
+    /// all other messages.
     Urgent,
-    /// AppendEntries and forwarded proposals. They are delivered in the order in which they were sent.
+    /// AppendEntries and forwarded proposals, which are delivered in order.
     Bulk,
-    /// Pieces of a snapshot. They must never delay other messages.
+    /// Snapshot chunks, which must never delay other messages.
     Snapshot,
 }
 
 /// A request or a reply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Body {
-    /// A candidate asks for a vote.
+    /// A candidate's request for a vote.
     RequestVote(RequestVote),
-    /// Answers [`RequestVote`].
+    /// The reply to [`RequestVote`].
     RequestVoteReply(RequestVoteReply),
-    /// The leader sends entries. Without entries, it asks whether the entries sent before have arrived.
+    /// Entries from the leader. An empty request checks whether the previously sent entries have
+    /// arrived.
     AppendEntries(AppendEntries),
-    /// The leader is alive.
+    /// A heartbeat from the leader.
     Heartbeat(Heartbeat),
-    /// Answers [`AppendEntries`] and [`Heartbeat`].
+    /// The reply to [`AppendEntries`] and [`Heartbeat`].
     AppendEntriesReply(AppendEntriesReply),
-    /// The leader sends a piece of a snapshot. It is boxed because most other bodies are smaller.
+    /// A snapshot chunk from the leader. It is boxed because most other variants are smaller.
     InstallSnapshot(Box<InstallSnapshot>),
-    /// Answers [`InstallSnapshot`].
+    /// The reply to [`InstallSnapshot`].
     InstallSnapshotReply(InstallSnapshotReply),
-    /// The leader tells a witness where its log begins. A witness needs no more of a snapshot.
+    /// Snapshot metadata for a witness, which needs no snapshot data.
     BeginLogAfter(Box<Base>),
-    /// A follower forwards a proposal to the leader.
+    /// A proposal that a follower forwards to the leader.
     Forward(Forward),
-    /// The proposal with this number will never be appended. A [`Forward`] that is appended gets no reply.
+    /// The proposal with this number will never be appended. A successful [`Forward`] gets no
+    /// reply.
     ForwardRefused(u64, Refusal),
-    /// A follower asks the leader for a read index (thesis, section 6.4). The number is unique to the follower.
+    /// A follower's request for a read index (thesis §6.4). The number is unique per follower.
     ReadIndex(u64),
-    /// Answers [`Body::ReadIndex`].
+    /// The reply to [`Body::ReadIndex`].
     ReadIndexReply {
         /// The number of the request.
         number: u64,
-        /// The state machine must have applied this index before the read.
+        /// The index that the state machine must apply before serving the read.
         index: u64,
     },
-    /// A follower asks the leader's state machine something. The number is unique to the follower.
+    /// A follower's query to the leader's state machine. The number is unique per follower.
     Ask(u64, Bytes),
-    /// Answers the [`Body::Ask`] with this number.
+    /// The reply to the [`Body::Ask`] with this number.
     Answer(u64, Bytes),
-    /// The leader transfers leadership to the recipient, which starts an election at once (thesis, section 3.10).
+    /// A leadership transfer to the recipient, which starts an election immediately (thesis §3.10).
     TimeoutNow,
-    /// The recipient has been removed by the membership of this version, which is committed.
+    /// The committed membership with this version has removed the recipient.
     Removed(u64),
-    /// By the membership of this version, which is committed, another data directory has the recipient's id.
+    /// The committed membership with this version binds the recipient's id to another data
+    /// directory.
     Replaced(u64),
-    /// The sender has heard of this start of the recipient, and ignores earlier ones.
+    /// The sender has seen this incarnation number of the recipient, and ignores lower ones.
     LaterStart(u64),
-    /// The sender has lost its data, and asks the leader to take its new data directory in place of the old one.
+    /// A request for re-admission: the sender has lost its data and wants its new data directory to
+    /// replace the old one.
     Renew {
-        /// The id of the old directory.
+        /// The id of the old data directory.
         of: u64,
         /// The sender's last entry.
         last: Position,
     },
 }
 
-/// RequestVote (Raft, figure 2).
+/// The RequestVote RPC (Raft Figure 2).
 ///
-/// The envelope has the candidate's term. A pre-vote is about the term after it.
+/// The candidate's term is in the envelope. A pre-vote refers to the following term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestVote {
-    /// Identifies the campaign. Unique to the candidate.
+    /// Identifies the election. Unique per candidate.
     pub number: u64,
     /// The kind of vote.
     pub kind: VoteKind,
@@ -112,10 +117,11 @@ pub struct RequestVote {
     pub last: Position,
 }
 
-/// The kind of vote that a candidate asks for.
+/// The kind of vote that a candidate requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum VoteKind {
-    /// Would the voter vote for the candidate in the next term? The question changes nothing (thesis, section 9.6).
+    /// A pre-vote, which checks whether the voter would grant a vote in the next term, without
+    /// changing any state (thesis §9.6).
     PreVote,
     /// A vote in the candidate's term.
     Vote,
@@ -128,113 +134,122 @@ pub enum VoteKind {
 pub struct RequestVoteReply {
     /// The number of the request.
     pub number: u64,
-    /// The kind of vote that was asked for.
+    /// The kind of vote that was requested.
     pub kind: VoteKind,
     /// Whether the vote is granted.
     pub granted: bool,
 }
 
-/// Identifies a leader's request; the reply returns it. Stamps are ordered as the requests were made.
+/// Identifies a request from the leader, and is echoed in the reply. Stamps are ordered by when
+/// their requests were sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stamp {
-    /// The number of the request. Unique to the sender, and rising.
+    /// The request number, which increases with each request from the sender.
     pub number: u64,
-    /// When the request was sent, on the leader's monotonic clock (rule 6).
+    /// When the request was sent, on the leader's monotonic clock.
     pub sent: u64,
-    /// The newest round of read confirmation that the request belongs to (rule 8).
+    /// The latest round of read confirmation at the time of the request.
     pub round: u64,
 }
 
-/// AppendEntries (Raft, figure 2).
+/// The AppendEntries RPC (Raft Figure 2).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AppendEntries {
     /// Identifies the request.
     pub stamp: Stamp,
-    /// The entry before `entries`.
+    /// The entry immediately preceding `entries` (`prevLogIndex` and `prevLogTerm`).
     pub prev: Position,
-    /// The leader's committed index.
+    /// The leader's commit index.
     pub committed: u64,
-    /// A witness drops its entries up to this index: full replicas have them. Zero for all others.
+    /// The index up to which a witness can drop its entries, because full replicas have them. Zero
+    /// for other recipients.
     pub compact_to: u64,
-    /// Consecutive entries. If there are none, `prev` is the last entry that was sent before.
+    /// Consecutive entries. If empty, `prev` is the last entry sent so far.
     pub entries: Arc<[Entry]>,
-    /// The leader's time for new entries when it sent this. The next leader goes on from there.
+    /// The leader's entry timestamp at the time of sending. The next leader continues from this
+    /// value.
     pub time: u64,
-    /// The index up to which the follower has acknowledged entries of this term, in any of its starts.
+    /// The highest index from this term that the follower has acknowledged, including before
+    /// restarts.
     pub acknowledged: Option<u64>,
 }
 
-/// A heartbeat that says nothing about the follower's log, so that it may overtake entries.
+/// A heartbeat without a consistency check, which can therefore overtake entries in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Heartbeat {
     /// Identifies the request.
     pub stamp: Stamp,
-    /// The leader's committed index.
+    /// The leader's commit index.
     pub committed: u64,
 }
 
 /// The reply to [`AppendEntries`] and [`Heartbeat`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AppendEntriesReply {
-    /// The stamp of the newest request that this reply answers.
+    /// The stamp of the most recent request that this reply covers.
     pub stamp: Stamp,
-    /// For how many nanoseconds from now the follower votes for no candidate. Zero without leases (rule 8).
+    /// How long the follower promises not to vote for another candidate, in nanoseconds from now.
+    /// Zero if leases are disabled.
     pub promise: u64,
-    /// Whether the follower is eligible to lead: it votes, has a state machine that is not stalled,
-    /// and has room on its disk.
+    /// Whether the follower is eligible to lead: it is a voter, has a state machine that is not
+    /// stalled, and has free disk space.
     pub is_able_to_lead: bool,
     /// The follower's applied index. The algorithm ignores it; the engine uses it to detect that
     /// the leader's state machine is stalled.
     pub applied: u64,
-    /// The outcome for the entries.
+    /// The result of the request.
     pub outcome: AppendOutcome,
 }
 
 /// The outcome of an [`AppendEntries`] or a [`Heartbeat`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum AppendOutcome {
-    /// The follower's log equals the leader's up to this index, and is durable up to it (rule 1).
+    /// The follower's log matches the leader's and is durable up to this index.
     Matched(u64),
-    /// The follower's log has no entry `prev`.
+    /// The consistency check failed: the follower's log does not contain `prev`.
     Rejected {
         /// The index of the missing `prev`.
         prev: u64,
-        /// The follower's last entry at or below `prev` whose term is not above the term of `prev`. The logs differ
-        /// after it, or earlier.
+        /// The follower's last entry at or below `prev` whose term is at most that of `prev`. The
+        /// logs cannot match beyond it.
         hint: Position,
     },
-    /// The request was a heartbeat. The reply says nothing about the log.
+    /// The request was a heartbeat, so the reply carries no information about the log.
     Heartbeat,
 }
 
-/// InstallSnapshot: a piece (the paper's chunk) of a snapshot (Raft, figure 13).
+/// The InstallSnapshot RPC, which carries one chunk of a snapshot (Raft Figure 13).
 ///
-/// Each piece repeats the description of the snapshot, so no piece depends on another.
+/// Every chunk repeats the snapshot's metadata, so chunks are self-contained.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct InstallSnapshot {
-    /// Identifies the request. Unique to the sender. A question about a piece has the number of that piece.
+    /// Identifies the request. Unique per sender, except that a probe for a chunk reuses that
+    /// chunk's number.
     pub number: u64,
-    /// The last entry that the snapshot covers, and the membership there.
+    /// The snapshot's metadata.
     pub base: Base,
-    /// Identifies the bytes: two replicas may write different bytes for the same state.
+    /// Identifies the snapshot's bytes, since two replicas may serialize the same state
+    /// differently.
     pub content: Content,
-    /// Where `data` begins in the snapshot, in bytes.
+    /// The byte offset of `data` in the snapshot.
     pub offset: u64,
-    /// The bytes of this piece.
+    /// The bytes of this chunk.
     pub data: Bytes,
-    /// Whether this is the last piece.
+    /// Whether this is the last chunk.
     pub done: bool,
 }
 
 /// Identifies the bytes of a snapshot.
 ///
-/// Only pieces of the same content are put together. They may come from different senders.
+/// Chunks are combined only if they have the same content, but they may come from different
+/// senders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Content {
-    /// The bytes are generated while they are sent. The number is unique to the sender, and only it can continue them.
+    /// A snapshot that is generated as it is sent. The number is unique per sender, and only that
+    /// sender can resume the transfer.
     Streamed(u64),
-    /// The sender has stored the snapshot. Every replica that has stored a snapshot with the same base, length and
-    /// checksum can continue it.
+    /// A snapshot that the sender has stored. Any replica that has a snapshot with the same
+    /// metadata, length and checksum can resume the transfer.
     Stored {
         /// The length in bytes.
         length: u64,
@@ -248,48 +263,52 @@ pub enum Content {
 pub struct InstallSnapshotReply {
     /// The number of the request.
     pub number: u64,
-    /// The outcome for the piece.
+    /// The result for the chunk.
     pub outcome: SnapshotOutcome,
 }
 
 /// The outcome of an [`InstallSnapshot`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SnapshotOutcome {
-    /// All bytes before this offset are stored. The next piece begins here.
+    /// All bytes before this offset are stored, and the next chunk should start here.
     Stored(u64),
-    /// The whole snapshot is durable. A reply to AppendEntries says when the follower's log continues from it.
+    /// The entire snapshot is durable. A later AppendEntries reply confirms that it has been
+    /// installed.
     Received,
-    /// The snapshot can't be used: it is damaged, or there is no room for it. The leader tries again later.
+    /// The snapshot was rejected because it is corrupted or there is no space for it. The leader
+    /// retries later.
     Refused,
 }
 
 /// A proposal that a follower forwards to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Forward {
-    /// Identifies the sender's process. Unlike [`Message::boot`], it never changes while that runs.
+    /// Identifies the sender's process. Unlike [`Message::boot`], it never changes while the
+    /// process runs.
     pub process: u64,
-    /// The number of the proposal. The leader takes only rising numbers, so it appends none twice.
+    /// The proposal number. The leader accepts only increasing numbers, so no proposal is appended
+    /// twice.
     pub number: u64,
     /// The proposal.
     pub proposal: Proposal,
 }
 
 impl InstallSnapshot {
-    /// The offset of the next piece.
+    /// Returns the offset of the next chunk.
     pub fn end(&self) -> u64 {
         self.offset.saturating_add(self.data.len() as u64)
     }
 }
 
 impl Body {
-    /// Whether only a leader sends this on its own account.
+    /// Returns whether this is a request that identifies its sender as the leader.
     pub(crate) fn is_from_leader(&self) -> bool {
         matches!(self, Self::AppendEntries(_) | Self::Heartbeat(_))
     }
 }
 
 impl Message {
-    /// How this message should be delivered.
+    /// Returns the delivery class of this message.
     pub fn class(&self) -> Class {
         match &self.body {
             Body::AppendEntries(_) | Body::Forward(_) => Class::Bulk,
@@ -298,7 +317,7 @@ impl Message {
         }
     }
 
-    /// The approximate number of bytes on the wire.
+    /// Returns the approximate encoded size in bytes.
     pub fn bytes(&self) -> usize {
         let body = match &self.body {
             Body::AppendEntries(append) => append.entries.iter().map(Entry::bytes).sum(),
@@ -311,10 +330,10 @@ impl Message {
         Self::OVERHEAD_BYTES + body
     }
 
-    /// The most bytes that a message takes besides entries, payloads and pieces of snapshots.
+    /// The maximum size of a message in bytes, excluding entries, payloads and snapshot chunks.
     pub const OVERHEAD_BYTES: usize = 256;
 
-    /// The version of this layout. It is the first byte of every encoded message.
+    /// The format version, which is the first byte of every encoded message.
     pub const VERSION: u8 = 5;
 }
 

@@ -1,4 +1,4 @@
-//! How messages are sent, and which of them wait for the disk (rule 1).
+//! Outgoing messages, including those that are held back until a write is durable.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -10,10 +10,11 @@ use crate::{Message, ReplicaId, codec_struct};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Outbox {
-    /// Messages that may leave once the write with this number is durable. Invariant: the numbers rise.
+    /// Held-back messages, each with the number of the write that it waits for. Invariant: ordered
+    /// by write number.
     waiting: Vec<(u64, Box<Message>)>,
-    /// The newest number of a request. Each start begins with another one, which leaves room for a billion requests a second. So no
-    /// number is used twice.
+    /// The most recent request number. It starts at the incarnation number, which leaves room for a
+    /// billion requests per second between restarts, so numbers are never reused.
     pub(crate) last_number: u64,
 }
 
@@ -29,7 +30,8 @@ impl Outbox {
         }
     }
 
-    /// Returns a number for a request. The reply repeats it, so that replies are matched to requests (rule 7).
+    /// Returns a new request number. Replies echo it, so that they can be matched to their
+    /// requests.
     pub(crate) fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
@@ -41,15 +43,18 @@ impl Common {
         self.send_in_term(self.term, to, body);
     }
 
-    /// Sends a message in another term than this replica's, as only the reply to a pre-vote can have.
+    /// Sends a message with the given term. Only pre-vote replies use a term other than the current
+    /// one.
     pub(crate) fn send_in_term(&mut self, term: u64, to: ReplicaId, body: Body) {
         let message = self.message(term, to, body);
         self.out.messages.push(message);
     }
 
-    /// Sends a message as soon as the current term, vote and beginning of the log are durable (rule 1).
+    // ANCHOR: send_once_durable
+    /// Sends a message as soon as the current term, vote and snapshot metadata are durable.
     ///
-    /// Only the newest message of each kind waits for each peer, because a disk may hang for long (rule 12).
+    /// Only the latest message of each kind is kept per peer, so that the queue stays bounded while
+    /// the disk is stalled.
     pub(crate) fn send_once_durable(&mut self, to: ReplicaId, body: Body) {
         let message = self.message(self.term, to, body);
         if self.disk.is_hard_state_durable() {
@@ -61,8 +66,10 @@ impl Common {
         waiting.retain(|(_, older)| kind(older) != kind(&message));
         waiting.push((self.disk.hard_state_write, message));
     }
+    // ANCHOR_END: send_once_durable
 
-    /// Sends the messages that waited for this write, except those of an earlier term: their promises no longer hold.
+    /// Sends the messages that were waiting for `write`. Messages from earlier terms are dropped,
+    /// because they may no longer be true.
     pub(crate) fn send_waiting(&mut self, write: u64) {
         let (waiting, term) = (&mut self.outbox.waiting, self.term);
         let count = waiting.partition_point(|(needed, _)| *needed <= write);
@@ -71,14 +78,15 @@ impl Common {
         self.out.messages.extend(current);
     }
 
-    /// Sends a message to the replica with this data directory. The group may know the replica by another one.
+    /// Sends a message to a specific data directory, which may differ from the one that the member
+    /// is bound to.
     pub(crate) fn send_to_directory(&mut self, to: ReplicaId, directory_id: u64, body: Body) {
         let mut message = self.message(self.term, to, body);
         message.to_directory_id = Some(directory_id);
         self.out.messages.push(message);
     }
 
-    /// Puts `body` into an envelope.
+    /// Wraps `body` in an envelope.
     pub(crate) fn message(&self, term: u64, to: ReplicaId, body: Body) -> Box<Message> {
         Box::new(Message {
             cluster: self.config.cluster,

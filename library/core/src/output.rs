@@ -1,4 +1,4 @@
-//! The outputs of [`Raft`](crate::Raft): all that it wants to be done.
+//! The outputs of [`Raft`](crate::Raft).
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -11,57 +11,62 @@ use bytes::Bytes;
 use crate::message::{InstallSnapshot, InstallSnapshotReply};
 use crate::{Base, Entry, HardState, Message, Position, Question, ReplicaId, Timing};
 
-/// All that must be done after some inputs. [`Raft::outputs`](crate::Raft::outputs) returns it.
+/// The work that the caller must perform, as returned by [`Raft::outputs`](crate::Raft::outputs).
 ///
-/// The order doesn't matter, and all may be done at the same time, except where a field says what must come first.
+/// The fields can be processed in any order or concurrently, unless their documentation states
+/// otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Outputs {
-    /// Send these messages now. They need not wait for `write`: the replica itself holds back a message that promises
-    /// durability until [`Input::Flushed`](crate::Input::Flushed) (rule 1).
+    /// Messages to send now. They do not have to wait for `write`, because the replica holds back
+    /// any message that depends on a write until [`Input::Flushed`](crate::Input::Flushed).
     pub messages: Vec<Box<Message>>,
-    /// Make this durable, in the order of the writes' numbers. Then report [`Input::Flushed`](crate::Input::Flushed).
+    /// Data to persist, in the order of the write numbers. Report completion with
+    /// [`Input::Flushed`](crate::Input::Flushed).
     pub write: Option<Write>,
-    /// Send this reply to the leader once `write` is durable, and not before (rule 1). It may be lost like any message.
+    /// A reply to send to the leader only after `write` is durable. Like any message, it may be
+    /// lost.
     pub acknowledgement: Option<Box<Message>>,
-    /// Replace the state of the state machine by the snapshot with this base, before anything in `apply`. Then report
-    /// [`Input::Applied`](crate::Input::Applied). It is the snapshot of the last
-    /// [`Input::SnapshotStored`](crate::Input::SnapshotStored).
+    /// A snapshot to restore the state machine from, before applying anything in `apply`. It is the
+    /// snapshot from the last [`Input::SnapshotStored`](crate::Input::SnapshotStored). Report
+    /// completion with [`Input::Applied`](crate::Input::Applied).
     pub install: Option<Base>,
-    /// Apply these entries in order. Then report [`Input::Applied`](crate::Input::Applied). They are committed, and
-    /// durable on this replica.
+    /// Committed, locally durable entries to apply in order. Report completion with
+    /// [`Input::Applied`](crate::Input::Applied).
     pub apply: Apply,
-    /// The proposals that will never be appended, by number.
+    /// Rejected proposals, by number. They will never be appended.
     pub refused: Vec<(u64, Refusal)>,
-    /// The answers to reads, by ticket. A read may be served once the state machine has applied the index.
+    /// Read indexes, by ticket. A read can be served once the state machine has applied its index.
     pub reads: Vec<(u64, Result<u64, Refusal>)>,
-    /// Questions to this leader's state machine, in rising order of the index that it must have applied. Answer each by
-    /// [`Input::Answer`](crate::Input::Answer).
+    /// Queries for the leader's state machine, ordered by the index that it must apply first.
+    /// Respond to each with [`Input::Answer`](crate::Input::Answer).
     pub questions: Vec<Question>,
-    /// The answers of the leader's state machine, by the number of the question.
+    /// Responses from the leader's state machine, by query number.
     pub answers: Vec<(u64, Bytes)>,
-    /// Read entries from storage for a replica that is far behind. Answer each with
+    /// Entries to read from storage for lagging followers. Respond to each with
     /// [`Input::Fetched`](crate::Input::Fetched).
     pub fetch: Vec<Fetch>,
-    /// Pieces of a snapshot that this follower needs, each with its sender. Store them, reply, and report the whole snapshot
-    /// by [`Input::SnapshotStored`](crate::Input::SnapshotStored).
+    /// Snapshot chunks for this follower, each with its sender. Store and acknowledge them, and
+    /// report the complete snapshot with [`Input::SnapshotStored`](crate::Input::SnapshotStored).
     pub pieces: Vec<(ReplicaId, Box<InstallSnapshot>)>,
-    /// The replies of followers to pieces of a snapshot. [`Raft::followers`](crate::Raft::followers) says who needs one.
+    /// Followers' replies to snapshot chunks. [`Raft::followers`](crate::Raft::followers) reports
+    /// which followers need a snapshot.
     pub snapshot_replies: Vec<(ReplicaId, InstallSnapshotReply)>,
-    /// Events for an observer.
+    /// Events for logging and monitoring.
     pub events: Vec<RaftEvent>,
 }
 
-/// Something to make durable as a whole.
+/// Data to persist atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Write {
-    /// Rises by one with each write.
+    /// The write number, which increases by one with each write.
     pub number: u64,
     /// The new hard state.
     pub hard_state: HardState,
-    /// The new beginning of the log. If the log has an entry with this position, the entries after it stay. Otherwise
-    /// all entries are dropped.
+    /// New snapshot metadata. If the log contains the snapshot's last entry, the entries after it
+    /// are retained. Otherwise, the entire log is discarded.
     pub base: Option<Box<Base>>,
-    /// Consecutive new entries. They replace all entries from the first one's index on.
+    /// Consecutive new entries. They replace all existing entries at or after the first one's
+    /// index.
     pub entries: Arc<[Entry]>,
 }
 
@@ -71,9 +76,9 @@ pub enum Apply {
     /// There is nothing to apply.
     #[default]
     Nothing,
-    /// Consecutive entries, in one or more slices. No slice is empty.
+    /// Consecutive entries, in one or more non-empty slices.
     Entries(Vec<Arc<[Entry]>>),
-    /// The entries from `first` to `last`. They are durable, and must be read from storage.
+    /// A range of durable entries that must be read from storage.
     Stored {
         /// The first index.
         first: u64,
@@ -83,7 +88,7 @@ pub enum Apply {
 }
 
 impl Apply {
-    /// The index of the last entry.
+    /// Returns the index of the last entry.
     pub fn last(&self) -> Option<u64> {
         match self {
             Self::Nothing => None,
@@ -102,83 +107,85 @@ pub struct Fetch {
     pub first: u64,
     /// The last index.
     pub last: u64,
-    /// Stop after this many bytes, but read at least one entry.
+    /// The size limit in bytes. At least one entry must be read, even if it is larger.
     pub bytes_max: usize,
 }
 
-/// Why a proposal or a read was refused.
+/// The reason why a proposal or read was rejected. A rejected proposal was not appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// No leader is known. Nothing was proposed. Try again after the next election.
+    /// No leader is known. Retry after the next election.
     NoLeader,
-    /// The leader is transferring leadership. Nothing was proposed. Try again soon.
+    /// A leadership transfer is in progress. Retry shortly.
     Transferring,
-    /// Too many bytes are uncommitted, or too many reads wait. Nothing was proposed. Try again later.
+    /// The limit on uncommitted bytes or pending reads has been reached. Retry later.
     Busy,
-    /// The leader's disk is full, and no other voter can take over. Nothing was proposed.
+    /// The leader's disk is full, and no other voter can take over.
     DiskFull,
-    /// The membership has this version, and not the one that the proposal names. Nothing was proposed.
+    /// The membership has this version, which differs from the one that the proposal requires.
     OtherVersion(u64),
-    /// The membership can't be changed like that. Nothing was proposed.
+    /// The membership change was rejected.
     Change(ChangeError),
-    /// The proposal was to follow one that is not in the log. This is the last one with its prefix that is, or zero. Those between it and
-    /// this proposal will never be appended either.
+    /// The proposal's predecessor is not in the log. The value is the last appended number with the
+    /// same prefix, or zero. The proposals in between will never be appended either.
     Gap(u64),
-    /// Another process has used the prefix of this number in this term. No proposal with it was or will be appended for this
-    /// process. Try again with another prefix.
+    /// Another process has used the same prefix in this term, so no proposal from this process with
+    /// that prefix has been or will be appended. Retry with a new prefix.
     PrefixInUse,
-    /// This replica is a witness and has no state machine. Nothing was proposed. Ask another replica.
+    /// This replica is a witness and has no state machine. Use another replica.
     Witness,
 }
 
-/// Why a change of the membership was refused. Nothing was changed.
+/// The reason why a membership change was rejected. The membership is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// The previous change, or the first entry of the leader's term, is not committed yet. Try again.
+    /// The previous change or the first entry of the leader's term is not committed yet. Retry
+    /// later.
     UnderWay,
-    /// There is no such member.
+    /// No member has this id.
     Unknown(ReplicaId),
-    /// There already is such a member.
+    /// A member with this id already exists.
     Known(ReplicaId),
-    /// Another member has this address.
+    /// The address is already used by this member.
     AddressInUse(String, ReplicaId),
-    /// No voter that can lead would be left. Witnesses only hand over.
+    /// No voter that is eligible to lead would remain. Witnesses do not count.
     NoVoters,
-    /// The new voters would have no majority in contact with the leader, so nothing could be committed. These have no
-    /// contact.
+    /// The leader is not in contact with a majority of the new voters, so nothing could be
+    /// committed. The listed voters are unreachable.
     NoQuorum(Vec<ReplicaId>),
-    /// Witnesses would vote, but too few voters that can lead have caught up.
+    /// The new voters include witnesses, and too few full replicas have caught up.
     NobodyToLead,
-    /// The new voter has not caught up: it lacks this many entries, or has no contact with the leader.
+    /// The new voter lags by this many entries, or is unreachable if the value is `None`.
     Lags(ReplicaId, Option<u64>),
-    /// These timeouts can't work together.
+    /// The timeouts are invalid.
     Timing(Timing),
-    /// The member is a witness. It doesn't stay leader, so it has no priority.
+    /// The member is a witness, which cannot have a leadership priority.
     Witness(ReplicaId),
-    /// The member is not renewed, because the leader has heard it within the last ten election timeouts, or has not led for so long.
+    /// The member cannot be re-admitted, because it has responded within the last ten election
+    /// timeouts, or the leader was elected too recently to rule that out.
     StillAnswers(ReplicaId),
-    /// The member is not renewed, because it has a newer entry than the leader.
+    /// The member cannot be re-admitted, because its log is more up-to-date than the leader's.
     NewerLog(ReplicaId),
-    /// The list of changes can't be decoded.
+    /// The list of changes cannot be decoded.
     Unreadable,
 }
 
-/// The server states (Raft, figure 4), and the pre-vote before a candidacy.
+/// The server states of Raft Figure 4, plus the pre-vote phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum State {
-    /// Follows a leader, or waits for one.
+    /// Following a leader, or waiting for one.
     Follower,
-    /// Asks whether it would be elected.
+    /// Running a pre-vote to check whether it could win an election.
     PreCandidate,
-    /// Asks for votes.
+    /// Requesting votes.
     Candidate,
-    /// Leads.
+    /// Leading the cluster.
     Leader,
 }
 
-/// An event for an observer.
+/// An event for logging and monitoring.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RaftEvent {
@@ -191,93 +198,100 @@ pub enum RaftEvent {
         /// This replica's state.
         state: State,
     },
-    /// This replica asks whether it would be elected, or for votes.
+    /// This replica started a pre-vote or an election.
     Campaigns(Campaign),
-    /// This replica refused its vote, or a pre-vote, to this candidate.
+    /// This replica rejected the candidate's vote or pre-vote request.
     VoteRefused(ReplicaId, VoteRefusal),
-    /// This leader stepped down.
+    /// This replica stepped down as leader.
     SteppedDown(StepDown),
-    /// This replica was removed from the group. Its peers no longer answer.
+    /// This replica was removed from the cluster, and its peers no longer respond to it.
     Removed,
-    /// By the committed membership of this version, another data directory has this replica's id. So its own was wiped or
-    /// replaced. It neither votes nor campaigns until the group has renewed it, or has added it again (rule 13).
+    /// The committed membership with this version binds this replica's id to another data
+    /// directory, which means that its disk was wiped or replaced. The replica does not vote or
+    /// start elections until it is re-admitted or added again.
     Replaced(u64),
-    /// The leader has another entry at this position than the one that is committed here. The replica must stop: it may
-    /// have the last copy of committed entries. That is durable by now.
+    /// The leader's entry at this position conflicts with a locally committed entry. The replica
+    /// must stop, because it may hold the last copy of committed entries. The divergence has
+    /// already been persisted.
     Diverged(Position),
-    /// A peer has heard of a later start of this replica, so this one takes a higher number. Its clock went back, or a second replica
-    /// runs on a copy of its data directory.
+    /// A peer has seen a higher incarnation number for this replica, so the replica has raised its
+    /// own. Either its clock went backward, or a second process is running on a copy of its data
+    /// directory.
     StaleStart,
-    /// This leader has found where this follower's log matches its own, for the first time since the follower started or this replica
-    /// leads.
+    /// The leader has found where this follower's log matches its own, for the first time since the
+    /// follower started or the leader was elected.
     Matches(ReplicaId),
-    /// This member, or this replica itself, has lost entries up to this position, which it had acknowledged. The leader sends them
-    /// again. Until the member has them, it votes for nobody who lacks them.
+    /// The given member, which may be this replica, has lost acknowledged entries up to this
+    /// position. The leader sends them again. Until then, the member does not vote for candidates
+    /// that lack them.
     LostEntries(ReplicaId, Position),
-    /// The membership says that this replica is a witness, and [`Config::witness`](crate::Config::witness) says that it
-    /// is not, or the other way round. The replica must stop.
+    /// The membership and [`Config::witness`](crate::Config::witness) disagree on whether this
+    /// replica is a witness. The replica must stop.
     WitnessMismatch,
-    /// A message from this replica was ignored.
+    /// A message from the given replica was ignored.
     Ignored(ReplicaId, IgnoreReason),
 }
 
-/// Why an election began.
+/// The reason why an election started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Campaign {
-    /// No message from a leader has arrived for this time. The leader is named if it was known until now.
+    /// No message from a leader arrived for this duration. Contains the previous leader, if one was
+    /// known.
     Silence(Option<ReplicaId>, Duration),
-    /// This leader transfers leadership to this replica.
+    /// The given leader is transferring leadership to this replica.
     Transfer(ReplicaId),
 }
 
-/// Why a vote was refused.
+/// The reason why a vote request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum VoteRefusal {
-    /// A leader is alive (rule 6), or may rely on a lease promise (rule 8).
+    /// The leader is alive (leader stickiness) or may rely on a lease promise.
     HasLeader(Option<ReplicaId>),
-    /// The candidate's log ends here, and lacks entries that this replica has.
+    /// The candidate's log, which ends at this position, is less up-to-date than this replica's.
     OldLog(Position),
-    /// The candidate's term is over.
+    /// The candidate's term is stale.
     OldTerm,
     /// This replica has voted for another candidate in this term.
     Voted(ReplicaId),
-    /// This replica may not vote now, because the group may know its id by another data directory (rule 13).
+    /// This replica is currently not allowed to vote, because its id may be bound to another data
+    /// directory.
     MayNotVote,
 }
 
-/// Why a leader stepped down.
+/// The reason why a leader stepped down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum StepDown {
-    /// It has transferred leadership to this replica.
+    /// Leadership was transferred to the given replica.
     Transferred(ReplicaId),
-    /// This replica has a higher term, so there was an election without this leader.
+    /// The given replica has a higher term, so an election has taken place without this leader.
     HigherTerm(ReplicaId),
-    /// No quorum answered for an election timeout.
+    /// No quorum responded within an election timeout (check-quorum).
     NoContact,
-    /// For an election timeout, a quorum of the others had entries durably that this leader's own disk had not.
+    /// The leader's disk lagged behind a quorum of followers for an election timeout.
     SlowDisk,
-    /// For five election timeouts nothing was committed, and no quorum took new entries. Or the leader isn't able to lead, and its
-    /// disk didn't give it what its successor lacks.
+    /// For five election timeouts, either nothing was committed and no quorum accepted new entries,
+    /// or an ineligible leader could not read the entries that its successor needs.
     NoProgress,
-    /// The leader is no longer a voter, and has tried to transfer leadership.
+    /// The leader is no longer a voter and has attempted a leadership transfer.
     NotAVoter,
 }
 
-/// Why a message was ignored (rule 7).
+/// The reason why a message was ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum IgnoreReason {
-    /// The message is for another cluster, group or replica.
+    /// The message is addressed to another cluster or replica.
     OtherRecipient,
-    /// The sender's data directory is not the one that its member is bound to.
+    /// The sender's data directory is not the one that the member is bound to.
     SenderDirectoryId,
-    /// The message is for a replica with this id, but with another data directory.
+    /// The message is addressed to this replica's id, but to another data directory.
     RecipientDirectoryId,
-    /// The message was sent before the sender's last restart, or by a second replica on a copy of its data directory.
+    /// The message was sent before the sender's last restart, or by a second process running on a
+    /// copy of its data directory.
     FormerBoot,
-    /// The term is so far above this replica's that elections can hardly have reached it. This replica has raised its own
-    /// term a little (rule 7).
+    /// The term is implausibly far above this replica's. The replica has raised its own term by a
+    /// bounded step.
     DistantTerm,
 }

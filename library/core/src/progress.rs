@@ -1,4 +1,4 @@
-//! The leader's knowledge about one follower's log.
+//! The leader's view of a follower's log.
 //!
 //! ```text
 //!             entries are sent                the logs match
@@ -7,48 +7,51 @@
 //!       +-------- rejected -------+--- rejected or unreachable ---+
 //! ```
 //!
-//! When the log no longer has the next entry, the follower gets a snapshot first.
+//! If the next entry has been compacted, the follower receives a snapshot first.
 
 use alloc::collections::VecDeque;
 
 use crate::raft::Common;
 use crate::{Config, ReplicaId, codec_enum, codec_struct};
 
-/// The progress of one follower (Raft, figure 2: nextIndex and matchIndex).
+/// The replication progress of one follower (Raft Figure 2: `nextIndex` and `matchIndex`).
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Progress {
-    /// The follower's log equals the leader's up to this index, and is durable up to it. Only rises within a term.
+    /// The highest index known to be replicated and durable on the follower. It decreases only if
+    /// the follower restarts.
     pub(crate) match_index: u64,
-    /// The index up to which the follower has acknowledged entries of this term. It also outlives a restart of the follower.
+    /// The highest index from this term that the follower has acknowledged. It is retained when the
+    /// follower restarts.
     pub(crate) acknowledged: Option<u64>,
     /// The index of the next entry to send. Invariant: `match_index < next_index`.
     pub(crate) next_index: u64,
     pub(crate) state: ProgressState,
-    /// The number of the newest AppendEntries.
+    /// The number of the most recent AppendEntries.
     pub(crate) last_request: u64,
-    /// The number of the newest AppendEntries when `state` last changed.
+    /// The value of `last_request` when `state` last changed.
     last_request_at_change: u64,
-    /// When the newest request that the follower has answered was sent (rule 6).
+    /// The send time of the most recent request that the follower has replied to.
     pub(crate) last_contact: u64,
-    /// When the newest request was sent whose reply raised `match_index`.
+    /// The send time of the most recent request whose reply advanced `match_index`.
     pub(crate) advanced_at: Option<u64>,
-    /// When the follower's log last matched further, or the follower came back.
+    /// When `match_index` last advanced or the follower reconnected.
     pub(crate) progress_at: u64,
-    /// Whether the follower could lead, by its newest reply.
+    /// Whether the follower is eligible to lead, according to its latest reply.
     pub(crate) is_able_to_lead: bool,
-    /// The newest round of read confirmation that the follower has answered (rule 8).
+    /// The latest round of read confirmation that the follower has acknowledged.
     pub(crate) read_round: u64,
-    /// The follower votes for no other candidate before this time, on the leader's clock (rule 8).
+    /// When the follower's lease promise expires, on the leader's clock.
     pub(crate) lease_until: u64,
-    /// The follower is told at once when this index is committed: that of its newest forwarded proposal, or the first of this term.
+    /// The index whose commit is announced to the follower immediately: that of its latest
+    /// forwarded proposal, or the first of this term.
     pub(crate) awaited_commit: u64,
-    /// The newest committed index that was sent.
+    /// The last commit index sent to the follower.
     pub(crate) sent_committed: u64,
-    /// A witness may drop its entries up to this index.
+    /// The index up to which a witness may drop its entries.
     pub(crate) compact_to: u64,
     /// The first index that is being read from storage for the follower, or zero.
     pub(crate) fetching: u64,
-    /// The last index and the bytes of each message with entries that is on its way.
+    /// The last index and the size of each in-flight message with entries.
     in_flight: VecDeque<(u64, usize)>,
 }
 
@@ -59,17 +62,18 @@ codec_struct! {
      }
 }
 
-/// How entries are sent to a follower.
+/// The replication mode for a follower.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) enum ProgressState {
-    /// The leader doesn't know where the logs match. It sends one message, and then waits in `Paused`.
+    /// The point where the logs match is unknown. The leader sends one message and moves to
+    /// `Paused`.
     #[default]
     Probe,
     /// The leader waits for a reply.
     Paused,
-    /// The leader sends entries without waiting for replies.
+    /// The leader pipelines entries without waiting for replies.
     Replicate,
-    /// The follower needs a snapshot of this index, or a later one.
+    /// The follower needs a snapshot at this index or later.
     Snapshot(u64),
 }
 
@@ -88,7 +92,7 @@ impl Progress {
         }
     }
 
-    /// Begins anew, with what the follower should still have.
+    /// Resets the progress, except for the index that the follower has acknowledged.
     pub(crate) fn restart(&mut self, last: u64) {
         *self = Self {
             acknowledged: self.acknowledged,
@@ -109,7 +113,8 @@ impl Progress {
         self.become_state(ProgressState::Snapshot(index));
     }
 
-    /// Forgets the messages in flight, because some may be lost.
+    /// Changes the state and discards the record of in-flight messages, because some may have been
+    /// lost.
     fn become_state(&mut self, state: ProgressState) {
         self.state = state;
         self.fetching = 0;
@@ -117,7 +122,7 @@ impl Progress {
         self.last_request_at_change = self.last_request;
     }
 
-    /// Raises `match_index` after the follower has confirmed that its log matches. The leader's log begins after `base`.
+    /// Advances `match_index` after a successful reply. `base` is the leader's snapshot index.
     pub(crate) fn update_match_index(&mut self, index: u64, base: u64) {
         self.match_index = self.match_index.max(index);
         self.next_index = self.next_index.max(self.match_index + 1);
@@ -132,7 +137,7 @@ impl Progress {
         self.in_flight.retain(|(last, _)| *last > self.match_index);
     }
 
-    /// Notes that entries up to `last` were sent.
+    /// Records that entries up to `last` were sent.
     pub(crate) fn update_sent(&mut self, last: u64, bytes: usize) {
         if let ProgressState::Replicate = self.state {
             self.next_index = last + 1;
@@ -142,17 +147,17 @@ impl Progress {
         }
     }
 
-    /// Whether a rejection says anything new.
+    /// Returns whether a rejection carries new information.
     ///
-    /// If messages arrive in the wrong order, the follower rejects several of them. Only the first rejection starts a
-    /// probe. Otherwise the leader would send the same entries after each of them, and those messages could be rejected
-    /// too.
+    /// When messages are reordered, the follower rejects several of them, and only the first
+    /// rejection starts a probe. Otherwise, the leader would resend the same entries after each
+    /// rejection, and those messages could be rejected in turn.
     pub(crate) fn is_new_rejection(&self, request: u64, prev: u64) -> bool {
         let needs_snapshot = matches!(self.state, ProgressState::Snapshot(_));
         request > self.last_request_at_change && prev > self.match_index && !needs_snapshot
     }
 
-    /// Whether more entries may be sent now.
+    /// Returns whether flow control allows sending more entries.
     pub(crate) fn may_send(&self, config: &Config) -> bool {
         if self.fetching == self.next_index {
             return false;
@@ -169,7 +174,7 @@ impl Progress {
         }
     }
 
-    /// Whether entries or a snapshot may be on their way, and delay what is sent after them.
+    /// Returns whether entries or a snapshot may be in flight, which would delay later messages.
     pub(crate) fn is_in_flight(&self) -> bool {
         match self.state {
             ProgressState::Probe => false,
@@ -178,18 +183,19 @@ impl Progress {
         }
     }
 
-    /// Whether the follower has answered within an election timeout. A new leader takes that for granted.
+    /// Returns whether the follower has replied within the last election timeout. A new leader
+    /// initially assumes that it has.
     pub(crate) fn is_in_contact(&self, common: &Common) -> bool {
         let silence = common.now.monotonic.saturating_sub(self.last_contact);
         silence < common.config.timing.election_nanos()
     }
 
-    /// Whether this follower, the replica `id`, could be the next leader once it has the whole log.
+    /// Returns whether this follower could become the next leader once it has caught up.
     pub(crate) fn could_take_over(&self, common: &Common, id: ReplicaId) -> bool {
         common.log.membership().may_lead(id) && self.is_able_to_lead && self.is_in_contact(common)
     }
 
-    /// Whether the follower is in contact and has all entries up to `index` durably.
+    /// Returns whether the follower is in contact and has persisted all entries up to `index`.
     pub(crate) fn has_caught_up(&self, common: &Common, index: u64) -> bool {
         self.match_index >= index && self.is_in_contact(common)
     }

@@ -1,12 +1,15 @@
-//! How commands get into the log. A follower forwards them to the leader (thesis, section 6.2).
+//! Proposals. The leader appends them to the log, and followers forward them to the leader (thesis
+//! §6.2).
 //!
-//! Each proposal has a number, and its entry carries that number. So the replica that has proposed finds the outcome in the log,
-//! whatever becomes of the leader (safety rule 9 in `ARCHITECTURE.md`). It relies on this:
+//! Each proposal has a number that is stored in its entry, so the proposing replica can determine
+//! the outcome from the log even if the leader fails. This relies on three rules:
 //!
-//! - Only the leader of the term in which a proposal was made appends it. A [`Forward`] of an earlier term is dropped, like any
-//!   other message.
-//! - The leader takes only rising numbers from each process. So it appends no proposal twice, and none that it has refused.
-//! - The leader appends a proposal only after the one that it is to follow. So a lost message doesn't change the order.
+//! - A proposal can only be appended by the leader of the term in which it was made. A [`Forward`]
+//!   from an earlier term is dropped like any other stale message.
+//! - The leader accepts only increasing numbers from each process, so it never appends a proposal
+//!   twice or after rejecting it.
+//! - The leader appends a proposal only after its predecessor, so a lost message cannot reorder
+//!   proposals.
 
 use alloc::vec::Vec;
 
@@ -15,19 +18,20 @@ use crate::message::{Body, Forward};
 use crate::raft::{Common, Raft, ServerState};
 use crate::{Change, ChangeError, Codec, EntryKind, Proposal, Refusal, ReplicaId, codec_struct};
 
-/// Returns the prefix of a proposal's number: its upper half. Each process draws a prefix at random, and counts in the lower half.
+/// Returns the prefix of a proposal number, which is its upper 32 bits. Each process picks a random
+/// prefix and uses the lower 32 bits as a counter.
 pub fn prefix_of(number: u64) -> u32 {
     (number >> 32) as u32
 }
 
-/// A leader's knowledge of the numbers with one prefix, in its own term.
+/// The leader's state for one proposal number prefix in the current term.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Prefix {
-    /// The replica and the process that has used the prefix first.
+    /// The replica and process that used the prefix first.
     owner: (ReplicaId, u64),
-    /// The greatest number that was appended or refused.
+    /// The highest number that was appended or rejected.
     seen: u64,
-    /// The greatest number that was appended.
+    /// The highest number that was appended.
     appended: u64,
 }
 
@@ -36,10 +40,11 @@ codec_struct! {
 }
 
 impl Raft {
-    /// Appends a proposal to the log if this replica leads, or forwards it to the leader.
+    /// Appends a proposal to the log if this replica is the leader, and forwards it to the leader
+    /// otherwise.
     pub(crate) fn propose(&mut self, number: u64, proposal: Proposal) {
         let common = &mut self.common;
-        // A witness is a voter without a state machine, so it could not answer a command.
+        // A witness has no state machine, so it cannot return the result of a command.
         let outcome = if common.config.witness && proposal.kind != EntryKind::Membership {
             Err(Refusal::Witness)
         } else if let ServerState::Leader(leader) = &mut self.state {
@@ -62,7 +67,8 @@ impl Raft {
 }
 
 impl Leader {
-    /// Appends a forwarded proposal. Only a refusal gets a reply: the follower finds the entry in its own log.
+    /// Appends a forwarded proposal. The leader replies only on rejection, because the follower
+    /// finds an accepted proposal in its own log.
     pub(crate) fn handle_forward(
         &mut self,
         common: &mut Common,
@@ -84,7 +90,7 @@ impl Leader {
         }
     }
 
-    /// Appends a proposal if it is its turn. A proposal that comes late or for the second time is dropped.
+    /// Appends a proposal if it is next in order. Late and duplicate proposals are dropped.
     fn take_proposal(
         &mut self,
         common: &mut Common,
@@ -114,7 +120,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Appends a proposal to the log, or returns why it can't.
+    /// Appends a proposal to the log, or returns the reason for rejecting it.
     fn append_proposal(
         &mut self,
         common: &mut Common,
@@ -124,7 +130,8 @@ impl Leader {
         if !common.has_disk_space && !self.has_voter_able_to_lead(common) {
             return Err(Refusal::DiskFull);
         }
-        // A witness, a learner or a replica with a full disk leads only to hand over.
+        // A witness, a learner or a replica with a full disk leads only until it can transfer
+        // leadership.
         if self.transfer.is_some() || !common.is_able_to_lead() {
             return Err(Refusal::Transferring);
         }

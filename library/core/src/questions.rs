@@ -1,7 +1,9 @@
-//! Questions to the leader beside the log. Its state machine answers them from memory.
+//! Leader queries, which bypass the log and are served from the memory of the leader's state
+//! machine.
 //!
-//! The leader answers like it serves a read: after a round of heartbeats that began when the question was there (rule 8).
-//! So a deposed leader promises nothing that its successor doesn't know of. A question may be lost, and then it is asked again.
+//! A query is handled like a linearizable read: it waits for a heartbeat round that starts after
+//! the query arrived. A deposed leader therefore cannot make a promise that its successor is
+//! unaware of. Queries may be lost, in which case the caller retries.
 
 use bytes::Bytes;
 
@@ -10,26 +12,26 @@ use crate::message::Body;
 use crate::raft::{Common, Raft, ServerState};
 use crate::reads::Reader;
 
-/// A question that this leader must answer. A quorum has confirmed that it leads.
+/// A query for the leader's state machine. A quorum has confirmed the leadership since it arrived.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Question {
-    /// The replica that asks.
+    /// The replica that sent the query.
     pub from: ReplicaId,
-    /// The number of the question. It is unique to that replica.
+    /// The query number, unique per sender.
     pub number: u64,
     /// The leader's term.
     pub term: u64,
-    /// The state machine must have applied this index before it answers.
+    /// The index that the state machine must apply before it responds.
     pub index: u64,
-    /// The time that a new entry would have got, in nanoseconds since 1970.
+    /// The timestamp that a new entry would have received, in nanoseconds since the Unix epoch.
     pub time: u64,
-    /// The question.
+    /// The query payload.
     pub question: Bytes,
 }
 
 impl Raft {
-    /// Takes in what the state machine says to a question. The answer leaves only if this replica still leads in the same term:
-    /// only then its own round of heartbeats has confirmed the question.
+    /// Delivers the state machine's response to a query. The response is dropped unless this
+    /// replica is still the leader of the term in which the query was confirmed.
     pub(crate) fn answer(&mut self, question: &Question, answer: Bytes) {
         let leads = matches!(self.state, ServerState::Leader(_));
         if !leads || question.term != self.common.term {
@@ -46,7 +48,7 @@ impl Raft {
 }
 
 impl Common {
-    /// Asks the leader, which may be this replica.
+    /// Sends a query to the leader, which may be this replica.
     pub(crate) fn ask(&mut self, number: u64, question: Bytes) {
         match self.leader {
             Some(leader) if leader == self.config.id => {
@@ -57,8 +59,8 @@ impl Common {
         }
     }
 
-    /// On a leader: lets a question wait for the next round of heartbeats. A witness has no state machine, and leaves the question
-    /// to its successor.
+    /// Queues a query on the leader for the next heartbeat round. A witness has no state machine,
+    /// so it leaves the query to its successor.
     pub(crate) fn take_question(&mut self, from: ReplicaId, number: u64, question: Bytes) {
         if !self.config.witness {
             self.reads.add(Reader::Question {

@@ -1,33 +1,36 @@
-//! Quorums. Commits, elections, reads and the contact with followers are all decided by the same function.
+//! Quorum calculation. Commits, elections, reads and check-quorum all use the same function.
 
 use alloc::vec::Vec;
 
 use crate::{Member, Membership, ReplicaId, Role};
 
 impl Membership {
-    /// Returns the largest value that a quorum has reached, where `value` gives the value of each voter.
+    /// Returns the highest value that a quorum has reached, where `value` returns the value of each
+    /// voter.
     ///
-    /// A quorum is a majority of the voters. During a joint change it is a majority of both the old and the new voters
-    /// (rule 5; Raft, section 6). Without voters the result is zero.
+    /// A quorum is a majority of the voters. In a joint configuration, it is a majority of both the
+    /// old and the new voters (Raft §6). Returns zero if there are no voters.
     pub fn reached_by_quorum(&self, value: impl Fn(ReplicaId) -> u64) -> u64 {
         let majority = |count: usize, _| count / 2 + 1;
         self.reached_by(majority, |_| true, value)
     }
 
-    /// Returns the largest value that enough full replicas (voters that are no witnesses) have reached: so many that each
-    /// majority has one of them, or all if there are fewer. During a joint change this holds among both the old and the new
-    /// voters.
+    /// Returns the highest value reached by enough full replicas that every majority contains one
+    /// of them, or by all full replicas if there are too few. In a joint configuration, this
+    /// applies to both the old and the new voters.
     pub(crate) fn reached_by_enough_full_replicas(&self, value: impl Fn(ReplicaId) -> u64) -> u64 {
         let enough = |full: usize, voters: usize| voters.div_ceil(2).min(full).max(1);
         self.reached_by(enough, |member| !member.witness, value)
     }
 
-    /// Whether `holds` is true for a quorum.
+    /// Returns whether `holds` is true for a quorum.
     pub fn has_quorum(&self, holds: impl Fn(ReplicaId) -> bool) -> bool {
         self.reached_by_quorum(|id| u64::from(holds(id))) == 1
     }
 
-    /// `needed` says how many of the counted voters must have reached the value, from their number and that of all voters.
+    /// Returns the highest value that enough voters have reached. `counts` selects the voters to
+    /// consider, and `needed` computes the threshold from the number of selected voters and the
+    /// total number of voters.
     fn reached_by(
         &self,
         needed: impl Fn(usize, usize) -> usize,

@@ -1,4 +1,4 @@
-//! The state of a replica, and the dispatch of inputs and messages to the parts of the algorithm.
+//! A replica's state, and the dispatch of inputs and messages.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -21,14 +21,14 @@ use crate::{
     ReplicaId, Restored, State, Timing, codec_enum, codec_struct,
 };
 
-/// The most that one message raises the term.
+/// The maximum term increase that a single message can cause.
 const TERM_STEP_MAX: u64 = 1 << 20;
 
-/// One replica of one group.
+/// A single replica of a Raft cluster.
 ///
-/// Give it everything that happens as an input to [`step`](Self::step). Then take its [`outputs`](Self::outputs), and
-/// do what they ask for. If several inputs are given before the outputs are taken, their effects are combined into
-/// fewer messages and writes. Give it an [`Input::Wake`] no later than at its [`deadline`](Self::deadline).
+/// Pass every input to [`step`](Self::step), then take the [`outputs`](Self::outputs) and process
+/// them. Passing several inputs before taking the outputs batches their effects into fewer messages
+/// and writes. Pass [`Input::Wake`] no later than the [`deadline`](Self::deadline).
 ///
 /// ```
 /// use little_raft_core::*;
@@ -40,7 +40,7 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// let restored = Restored { base, ..Restored::default() };
 /// let mut raft = Raft::new(Config::new(&identity), restored, Now::default()).unwrap();
 ///
-/// // The only member of a group elects itself as soon as its vote is durable.
+/// // The only member of a cluster elects itself as soon as its vote is durable.
 /// let now = Now { monotonic: raft.deadline(), wall: 0 };
 /// raft.step(now, Input::Wake);
 /// let write = raft.outputs(now).write.expect("its vote");
@@ -57,8 +57,8 @@ codec_struct! {
     Raft { common, state }
 }
 
-/// The server states (Raft, figure 4), each with the state that only it needs. A pre-candidate is a candidate that asks
-/// for pre-votes.
+/// The server states (Raft Figure 4), each with its state-specific data. A pre-candidate is a
+/// candidate that requests pre-votes.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum ServerState {
     Follower,
@@ -70,57 +70,59 @@ codec_enum! {
     ServerState as "server state" { Follower = 0, Candidate(candidate) = 1, Leader(leader) = 2 }
 }
 
-/// The state that a replica has in every server state.
+/// The state that followers, candidates and leaders have in common.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Common {
     pub(crate) config: Config,
-    /// Tells this process from all others with the same replica id.
+    /// Distinguishes this process from others with the same replica id.
     pub(crate) process: u64,
     pub(crate) now: Now,
     pub(crate) random: Random,
-    /// The known data directories and starts of the other members.
+    /// The known data directories and incarnation numbers of the other members.
     pub(crate) peers: BTreeMap<ReplicaId, Peer>,
     pub(crate) outbox: Outbox,
 
-    // Raft, figure 2: currentTerm, votedFor, commitIndex, log[] and lastApplied.
+    // Raft Figure 2: currentTerm, votedFor, commitIndex, log[] and lastApplied.
     pub(crate) term: u64,
     pub(crate) vote: Option<ReplicaId>,
     pub(crate) committed: u64,
     pub(crate) log: Log,
 
     pub(crate) standing: Standing,
-    /// These two are as in [`HardState`](crate::HardState).
+    /// See [`HardState`](crate::HardState) for these two fields.
     pub(crate) replaced_in: Option<u64>,
     pub(crate) lost_up_to: Option<Position>,
     /// The leader of this term, if it is known.
     pub(crate) leader: Option<ReplicaId>,
-    /// How often the term has risen since there was a leader.
+    /// The number of term changes since there was last a leader.
     pub(crate) leaderless_terms: u32,
     pub(crate) follower: FollowerState,
     pub(crate) reads: Reads,
-    /// On a follower: when the last message from the leader arrived. On a leader: when the newest requests were sent
-    /// that a quorum has answered.
+    /// On a follower, when the last message from the leader arrived. On the leader, the send time
+    /// of the latest requests that a quorum has acknowledged.
     pub(crate) last_contact: u64,
-    /// Until this time, this replica votes for nobody but a leader's chosen successor (rule 8).
+    /// When the lease promise expires. Until then, this replica votes only for the target of a
+    /// leadership transfer.
     pub(crate) promised_until: u64,
-    /// When the election timeout is over. Never, on a leader.
+    /// When the election timer expires. It never expires on the leader.
     pub(crate) election_at: u64,
     /// When the next heartbeat is due.
     pub(crate) heartbeat_at: u64,
-    /// The timeouts that only this replica was given, and those that the membership has for all.
+    /// The locally configured timeouts, and the cluster-wide timeouts from the membership.
     pub(crate) own_timing: Timing,
     pub(crate) group_timing: Option<Timing>,
-    /// Before this time a leader does not step down, because the timeouts have just changed.
+    /// The end of the grace period after a timeout change, during which the leader does not step
+    /// down.
     pub(crate) no_step_down_before: Option<u64>,
     pub(crate) disk: Disk,
-    /// Whether there is room for new entries.
     pub(crate) has_disk_space: bool,
     /// Whether the state machine has stopped making progress.
     pub(crate) is_apply_stalled: bool,
-    /// The last index of each batch that the state machine is applying. Invariant: rising, and above the applied index.
+    /// The last index of each batch that the state machine is applying. Invariant: increasing, and
+    /// above the applied index.
     pub(crate) applying: VecDeque<u64>,
     pub(crate) out: Outputs,
-    /// The last reported leadership.
+    /// The term, leader and state in the last `Leadership` event.
     reported: Option<(u64, Option<ReplicaId>, State)>,
 }
 
@@ -133,10 +135,11 @@ codec_struct! {
 }
 
 impl Raft {
-    /// Creates a follower from what its storage has kept.
+    /// Creates a follower from the state restored from storage.
     ///
     /// # Errors
-    /// If the timeouts in `config` can't work together.
+    ///
+    /// Fails if the timeouts in `config` are invalid.
     pub fn new(config: Config, mut restored: Restored, now: Now) -> Result<Self, ConfigError> {
         config.timing.check_consistency()?;
         let memberships = mem::take(&mut restored.memberships);
@@ -185,7 +188,7 @@ impl Raft {
         common.update_replaced();
         common.update_was_member();
         if common.log.membership().voters().eq([common.config.id]) {
-            // The only voter need not wait for a leader.
+            // A sole voter does not need to wait for a leader.
             common.election_at = now.monotonic;
         } else {
             common.reset_election_timer();
@@ -197,7 +200,7 @@ impl Raft {
         Ok(Self { common, state })
     }
 
-    /// Takes in something that has happened.
+    /// Processes one input.
     pub fn step(&mut self, now: Now, input: Input) {
         self.common.update_time(now);
         let common = &mut self.common;
@@ -227,8 +230,8 @@ impl Raft {
         }
     }
 
-    /// Takes all that is to be done now. New entries are sent here, so that all proposals since the last call leave
-    /// together.
+    /// Takes the pending outputs. New entries are replicated here, so that all proposals since the
+    /// last call are sent as one batch.
     pub fn outputs(&mut self, now: Now) -> Outputs {
         self.common.update_time(now);
         let state = self.state();
@@ -308,7 +311,8 @@ impl Raft {
             Ok(false) => {}
         }
         match message.body {
-            // These are handled in any term. A candidate's higher term is not always adopted (rule 6).
+            // These are handled in any term. Because of leader stickiness, a candidate's higher
+            // term is not always adopted.
             Body::RequestVote(request) => {
                 self.common.tell_if_removed(from, message.from_directory_id);
                 self.handle_request_vote(from, term, request);
@@ -316,9 +320,9 @@ impl Raft {
             Body::Removed(version) => self.common.handle_removed(version),
             Body::LaterStart(boot) => self.common.handle_later_start(boot),
             Body::Replaced(version) => self.common.handle_replaced(version),
-            // Its directory is bound by now.
+            // The sender's data directory has already been bound.
             Body::Renew { .. } => {}
-            // All others belong to their sender's term (Raft, section 5.1).
+            // All other messages are valid only in the sender's term (Raft §5.1).
             body if term < self.common.term => self.common.reject_former_term(from, body),
             body => {
                 if self.adopt_term(from, term, body.is_from_leader()) {
@@ -328,13 +332,15 @@ impl Raft {
         }
     }
 
-    /// Reports a message that doesn't count (rule 7), and helps its sender or this replica to count again.
+    /// Reports an ignored message and, where possible, starts to resolve the identity mismatch that
+    /// caused it.
     fn ignore(&mut self, message: &Message, reason: IgnoreReason) {
         let (common, from) = (&mut self.common, message.from);
         common.out.events.push(RaftEvent::Ignored(from, reason));
         match (reason, &message.body) {
             (IgnoreReason::FormerBoot, _) => common.tell_later_start(from),
-            // An initial member whose data directory was wiped learns that only by the answer.
+            // This reply is the only way for an initial member to discover that its data directory
+            // was wiped.
             (IgnoreReason::SenderDirectoryId, Body::RequestVote(_)) => {
                 common.tell_if_replaced(from, message.from_directory_id);
             }
@@ -346,11 +352,13 @@ impl Raft {
         }
     }
 
-    /// Enters the term of a message, if it is higher. Returns whether the message may be handled.
+    /// Adopts a message's term if it is higher, and returns whether the message should be
+    /// processed.
     ///
-    /// One message raises the term by [`TERM_STEP_MAX`] at most. Otherwise a single forged message could use up all terms,
-    /// and nobody would ever be elected again. A replica that was away for long reaches the others' term with their next
-    /// heartbeats. A new replica has no term to lose, and takes its first leader's.
+    /// One message raises the term by at most [`TERM_STEP_MAX`], because a single forged message
+    /// could otherwise exhaust all terms and prevent any further election. A replica that is far
+    /// behind catches up over the next heartbeats. A new replica adopts the term of its first
+    /// leader directly.
     pub(crate) fn adopt_term(&mut self, from: ReplicaId, term: u64, is_from_leader: bool) -> bool {
         if term > self.common.term {
             self.if_leader(|leader, common| {
@@ -371,7 +379,7 @@ impl Raft {
         true
     }
 
-    /// Handles a message whose sender has the same term.
+    /// Handles a message from the current term.
     fn handle_in_term(&mut self, from: ReplicaId, body: Body) {
         let common = &mut self.common;
         if let ServerState::Leader(leader) = &mut self.state {
@@ -398,23 +406,23 @@ impl Raft {
             // Only leaders handle these.
             Body::AppendEntriesReply(_) | Body::InstallSnapshotReply(_) => {}
             Body::Forward(_) | Body::ReadIndex(_) | Body::Ask(..) => {}
-            // These are handled in any term, before this function.
+            // `handle_message` handles these in any term.
             Body::RequestVote(_) | Body::LaterStart(_) => {}
             Body::Removed(_) | Body::Replaced(_) | Body::Renew { .. } => {}
         }
     }
 
-    /// The sender leads this term and is alive.
+    /// Follows `leader` and resets the election timer.
     fn follow_leader(&mut self, leader: ReplicaId) {
         self.become_follower(self.common.term, Some(leader));
-        // The leader knows this data directory, or none with this id yet.
+        // The leader has either bound this replica's id to this data directory or not bound it yet.
         self.common.end_bootstrap();
         self.common.last_contact = self.common.now.monotonic;
         self.common.leaderless_terms = 0;
         self.common.reset_election_timer();
     }
 
-    /// Does something that only a leader does.
+    /// Calls `act` if this replica is the leader.
     fn if_leader(&mut self, act: impl FnOnce(&mut Leader, &mut Common)) {
         if let ServerState::Leader(leader) = &mut self.state {
             act(leader, &mut self.common);
@@ -428,12 +436,12 @@ impl Common {
         self.now.wall = now.wall;
     }
 
-    /// Whether a term is further above this replica's than one message may raise it.
+    /// Returns whether `term` is more than [`TERM_STEP_MAX`] above the current term.
     pub(crate) fn is_distant(&self, term: u64) -> bool {
         term > self.term + TERM_STEP_MAX
     }
 
-    /// Reports the term, the leader and the server state if one of them has changed.
+    /// Emits an event if the term, the leader or the server state has changed.
     fn report_leadership(&mut self, state: State) {
         let (term, leader) = (self.term, self.leader);
         if self.reported.replace((term, leader, state)) != Some((term, leader, state)) {

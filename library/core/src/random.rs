@@ -1,8 +1,8 @@
-//! The seeded random numbers for election timeouts.
+//! Seeded random numbers for election timeouts.
 
 use crate::{Config, codec_struct};
 
-/// The generator SplitMix64. It gives the same numbers on every machine.
+/// A SplitMix64 generator, which produces the same sequence on every platform.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Random(pub(crate) u64);
 
@@ -11,7 +11,8 @@ codec_struct! {
 }
 
 impl Random {
-    /// Mixes id and boot into the seed, so that replicas with the same seed draw different timeouts.
+    /// Mixes the replica id and incarnation number into the seed, so that replicas with the same
+    /// seed get different timeouts.
     pub(crate) fn new(config: &Config) -> Self {
         let (id, boot) = (config.id.0.rotate_left(32), config.boot.rotate_left(16));
         Self(config.seed ^ id ^ boot)

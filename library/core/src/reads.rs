@@ -1,7 +1,7 @@
-//! Linearizable reads without writing to the log (thesis, section 6.4).
+//! Linearizable reads that bypass the log (ReadIndex, thesis §6.4).
 //!
-//! The leader confirms all waiting reads by one round of heartbeats that begins after they arrived. A follower asks the
-//! leader for the read index, with one request for all its waiting reads. Upholds rule 8.
+//! The leader confirms all pending reads with one heartbeat round that starts after they arrived. A
+//! follower requests a read index from the leader, with one request for all its pending reads.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -14,17 +14,17 @@ use crate::questions::Question;
 use crate::raft::Common;
 use crate::{Refusal, ReplicaId, codec_enum, codec_struct};
 
-/// The most reads that may wait for the next round.
+/// The maximum number of reads that can wait for the next round.
 const WAITING_MAX: usize = 1 << 16;
 
-/// Something that needs a read index.
+/// A request that needs a read index.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Reader {
-    /// A caller of this replica.
+    /// A read on this replica.
     Local { ticket: u64 },
-    /// A follower, by a [`Body::ReadIndex`] with this number.
+    /// A follower's [`Body::ReadIndex`] request.
     Follower { id: ReplicaId, number: u64 },
-    /// A replica that asks this leader's state machine, by a [`Body::Ask`] with this number.
+    /// A leader query ([`Body::Ask`]).
     Question {
         from: ReplicaId,
         number: u64,
@@ -36,17 +36,17 @@ codec_enum! {
     Reader as "reader" { Local { ticket } = 0, Follower { id, number } = 1, Question { from, number, question } = 2 }
 }
 
-/// The reads that wait for a read index. On a leader, a round is a round of heartbeats; on a follower, it is a request
-/// to the leader.
+/// The reads that are waiting for a read index. On the leader, a round is a heartbeat round. On a
+/// follower, it is one request to the leader.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Reads {
-    /// Reads that wait for the next round.
+    /// Reads that are waiting for the next round.
     waiting: Vec<Reader>,
-    /// Reads of the current round.
+    /// Reads in the current round.
     in_round: Vec<Reader>,
-    /// The number of the current round. Every request of a leader carries it. No number is used twice.
+    /// The unique number of the current round. The leader includes it in every request.
     pub(crate) number: u64,
-    /// The committed index when the round began: the reads must see it.
+    /// The commit index at the start of the round, which becomes the read index.
     index: u64,
     /// Whether the follower's request must be sent again.
     is_repeat_due: bool,
@@ -57,7 +57,8 @@ codec_struct! {
 }
 
 impl Reads {
-    /// Lets somebody wait for the next round. Rule 12: beyond the bound, the wait is over by its time limit.
+    /// Queues a request for the next round. If the queue is full, the request is dropped and
+    /// eventually times out.
     pub(crate) fn add(&mut self, reader: Reader) {
         if self.waiting.len() < WAITING_MAX {
             self.waiting.push(reader);
@@ -70,14 +71,14 @@ impl Reads {
         self.in_round = mem::take(&mut self.waiting);
     }
 
-    /// There is a new leader, so all reads wait for its first round. Followers ask again by themselves.
+    /// Requeues local reads after a leader change. Followers resend their own requests.
     pub(crate) fn restart(&mut self) {
         self.waiting.append(&mut self.in_round);
         self.waiting
             .retain(|reader| matches!(reader, Reader::Local { .. }));
     }
 
-    /// The follower's request or its reply may be lost.
+    /// Schedules a retry, because the follower's request or its reply may have been lost.
     pub(crate) fn repeat_request(&mut self) {
         self.is_repeat_due = !self.in_round.is_empty();
     }
@@ -92,9 +93,12 @@ impl Leader {
         }
     }
 
-    /// Begins the next round if the previous one is confirmed. With a lease, no round is necessary.
+    // ANCHOR: begin_read_round
+    /// Starts the next round once the previous one is confirmed. With a valid lease, reads need no
+    /// round.
     pub(crate) fn begin_read_round(&mut self, common: &mut Common) {
-        // Rule 8: a leader knows what is committed only after it has committed an entry of its own term.
+        // A new leader's commit index may be stale until it has committed an entry from its own
+        // term.
         let knows_committed = common.committed >= self.term_start;
         if common.reads.waiting.is_empty() || !knows_committed {
             return;
@@ -112,10 +116,12 @@ impl Leader {
             self.confirm_reads(common);
         }
     }
+    // ANCHOR_END: begin_read_round
 
-    /// Whether a quorum has promised to vote for nobody else at this time (thesis, section 6.4.1).
+    /// Returns whether the lease promises of a quorum are still valid (thesis §6.4.1).
     ///
-    /// After a TimeoutNow there is no lease in this term, because promises don't hold against that candidate.
+    /// TimeoutNow ends the lease for the rest of the term, because the promises do not apply to the
+    /// target of a transfer.
     fn has_lease(&self, common: &Common) -> bool {
         common.config.leases.is_some()
             && self.last_transferee.is_none()
@@ -123,7 +129,7 @@ impl Leader {
                 < self.reached_by_quorum(common, u64::MAX, |peer| peer.lease_until)
     }
 
-    /// Confirms the reads of the current round if a quorum has answered it.
+    /// Completes the current round if a quorum has acknowledged it.
     pub(crate) fn confirm_reads(&mut self, common: &mut Common) {
         let round = common.reads.number;
         let has_reads = !common.reads.in_round.is_empty();
@@ -138,7 +144,8 @@ impl Common {
         let refusal = if self.config.witness {
             Refusal::Witness
         } else if self.reads.waiting.len() >= WAITING_MAX {
-            // Rule 12: if the leader's messages arrive but this replica's don't, reads would collect forever.
+            // Without a limit, reads would pile up while this replica can receive from the leader
+            // but not send to it.
             Refusal::Busy
         } else {
             return self.reads.waiting.push(Reader::Local { ticket });
@@ -146,7 +153,8 @@ impl Common {
         self.out.reads.push((ticket, Err(refusal)));
     }
 
-    /// On a follower: asks the leader for a read index if the previous request is answered, or must be repeated.
+    /// Sends a follower's request for a read index, if the previous request has completed or must
+    /// be retried.
     pub(crate) fn request_read_index(&mut self) {
         let Some(leader) = self.leader else { return };
         if self.reads.in_round.is_empty() && !self.reads.waiting.is_empty() {
@@ -166,7 +174,8 @@ impl Common {
         }
     }
 
-    /// Reports the read index of the current round. Each replica serves its own reads, once it has applied that index.
+    /// Delivers the read index to all requests in the current round. Each replica serves its own
+    /// reads once it has applied that index.
     fn report_read_index(&mut self, index: u64) {
         for reader in mem::take(&mut self.reads.in_round) {
             match reader {

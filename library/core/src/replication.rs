@@ -1,6 +1,7 @@
-//! Log replication and commitment, on the leader (Raft, sections 5.3 and 5.4). The follower's part is in `follower.rs`.
+//! The leader's side of log replication and commitment (Raft §5.3 and §5.4). The follower's side is
+//! in `follower.rs`.
 //!
-//! Upholds rule 4: only entries of the leader's own term are committed by counting replicas.
+//! Only entries from the leader's current term are committed by counting replicas (Raft §5.4.2).
 
 use alloc::sync::Arc;
 
@@ -12,22 +13,23 @@ use crate::raft::Common;
 use crate::{Entry, Fetch, Leases, Position, RaftEvent, ReplicaId};
 
 impl Leader {
-    /// Sends each follower the entries that it lacks, within the limits for messages in flight.
+    /// Sends each follower its missing entries, subject to flow control.
     pub(crate) fn replicate(&mut self, common: &mut Common) {
         for (&peer, progress) in &mut self.progress {
             progress.replicate(common, peer);
-            // A follower learns the committed index with the next entries. It learns it at once if its own proposal is
-            // committed, or the first entry of this term.
+            // The commit index normally travels with the next entries. Send it immediately if the
+            // follower's own proposal or the first entry of this term has been committed.
             if progress.sent_committed < progress.awaited_commit.min(common.committed) {
                 progress.send_append_entries(common, peer, Arc::default());
             }
         }
     }
 
-    /// Sends each follower a heartbeat: an AppendEntries without entries (Raft, section 5.2).
+    /// Sends each follower a heartbeat, which is an empty AppendEntries (Raft §5.2).
     ///
-    /// A follower that has just received entries and knows the committed index needs none. The next heartbeat then
-    /// comes earlier, so that no follower waits longer than a heartbeat interval for a message.
+    /// Followers that have just received entries and have the current commit index are skipped. The
+    /// next heartbeat is then scheduled earlier, so that no follower goes longer than one heartbeat
+    /// interval without a message.
     pub(crate) fn send_heartbeats(&mut self, common: &mut Common) {
         let (now, interval) = (common.now.monotonic, common.config.timing.heartbeat_nanos());
         for (&peer, progress) in &mut self.progress {
@@ -38,15 +40,16 @@ impl Leader {
                 continue;
             }
             progress.send_append_entries(common, peer, Arc::default());
-            // On a slow link, entries in flight can delay that heartbeat for longer than an election timeout. This one
-            // may overtake them.
+            // On a slow link, in-flight entries can delay the AppendEntries by more than an
+            // election timeout, so also send a heartbeat that can overtake them.
             if progress.is_in_flight() {
                 common.send_heartbeat(peer);
             }
         }
     }
 
-    /// Handles entries that were read from storage for a follower. There are none if they can't be read.
+    /// Sends entries that were read from storage for a follower. `entries` is empty if the read
+    /// failed.
     pub(crate) fn handle_fetched(
         &mut self,
         common: &mut Common,
@@ -56,26 +59,26 @@ impl Leader {
         let Some(progress) = self.progress.get_mut(&to) else {
             return;
         };
-        // The follower may have got the entries another way meanwhile.
+        // The follower may have received the entries by other means in the meantime.
         let is_next = |first: &Entry| first.position.index == progress.next_index;
         if progress.fetching != progress.next_index || !entries.first().is_none_or(is_next) {
             return;
         }
         progress.fetching = 0;
         if !entries.is_empty() {
-            // The log may have changed while they were read.
+            // The log may have changed during the read.
             if common.log.has_all(&entries) {
                 progress.send_entries(common, to, entries);
             }
         } else if progress.next_index <= common.log.applied {
             progress.skip_entries(common, to, progress.next_index);
         } else {
-            // The next heartbeat's reply starts another attempt.
+            // The reply to the next heartbeat triggers a retry.
             progress.become_paused();
         }
     }
 
-    /// Handles the reply to an AppendEntries or a heartbeat (Raft, figure 2: rules for leaders).
+    /// Handles the reply to an AppendEntries or a heartbeat (Raft Figure 2, rules for leaders).
     pub(crate) fn handle_append_entries_reply(
         &mut self,
         common: &mut Common,
@@ -85,10 +88,10 @@ impl Leader {
         let Some(progress) = self.progress.get_mut(&from) else {
             return;
         };
-        // Rule 6: contact counts from when the request was sent.
+        // Measure contact from when the request was sent, because the reply may have been delayed.
         let sent = reply.stamp.sent.min(common.now.monotonic);
         if sent >= progress.last_contact + common.config.timing.election_nanos() {
-            // It was away, and needs time to begin.
+            // The follower has just reconnected, so give it time to make progress.
             progress.progress_at = common.now.monotonic;
         }
         progress.last_contact = progress.last_contact.max(sent);
@@ -108,7 +111,7 @@ impl Leader {
             }
             AppendOutcome::Rejected { prev, hint } => {
                 if progress.is_new_rejection(reply.stamp.number, prev) {
-                    // A whole term is skipped at a time (Raft, end of section 5.3).
+                    // Skip an entire term at a time (end of Raft §5.3).
                     let conflict = common.log.find_conflict_by_term(hint).index;
                     progress.become_probe(prev.min(conflict + 1));
                     if let Some(at) = progress.lost_up_to(common.term, hint) {
@@ -123,14 +126,15 @@ impl Leader {
         self.send_timeout_now(common);
     }
 
-    /// The follower's log equals this leader's up to `index`, and is durable up to it.
+    /// Records that the follower's log matches the leader's and is durable up to `index`.
     pub(crate) fn handle_matched(&mut self, common: &mut Common, from: ReplicaId, index: u64) {
         let Some(progress) = self.progress.get_mut(&from) else {
             return;
         };
         let last = common.log.last().index;
         if index > last {
-            // The follower has committed entries that this log lacks. It finds out by this log's last entry (`divergence.rs`).
+            // The follower has committed entries that the leader lacks. A probe with the leader's
+            // last entry lets it detect this (see `divergence.rs`).
             return progress.become_probe(last + 1);
         }
         if index > progress.match_index {
@@ -140,7 +144,8 @@ impl Leader {
             common.out.events.extend(event);
         }
         progress.update_match_index(index, common.log.base().index);
-        // Only entries of this term are committed by counting (rule 4), so others may not rely on earlier ones.
+        // Only entries from this term are committed by counting replicas, so acknowledgments of
+        // earlier entries are not binding.
         let of_this_term = Some(index).filter(|index| *index >= self.term_start);
         progress.acknowledged = progress.acknowledged.max(of_this_term);
         if index > common.committed {
@@ -148,7 +153,9 @@ impl Leader {
         }
     }
 
-    /// Commits the entries that a quorum has durably (rule 4; Raft, section 5.4.2 and figure 8).
+    // ANCHOR: commit
+    /// Advances the commit index to the highest entry from the current term that is durable on a
+    /// quorum (Raft §5.4.2 and Figure 8).
     pub(crate) fn commit(&mut self, common: &mut Common) {
         let durable = common.log.durable();
         let reached = self.reached_by_quorum(common, durable, |peer| peer.match_index);
@@ -160,8 +167,9 @@ impl Leader {
             self.continue_change(common);
         }
     }
+    // ANCHOR_END: commit
 
-    /// The newest messages to this follower may be lost, so they are sent again.
+    /// Resends recent entries to a follower, because the messages may have been lost.
     pub(crate) fn handle_unreachable(&mut self, peer: ReplicaId) {
         if let Some(progress) = self.progress.get_mut(&peer) {
             if let ProgressState::Replicate = progress.state {
@@ -170,16 +178,16 @@ impl Leader {
         }
     }
 
-    /// A restarted follower may have lost what was not durable, so its progress begins anew. It should still have what it has
-    /// acknowledged.
+    /// Resets the progress of a restarted follower, which may have lost entries that were not
+    /// durable. It should still have all entries that it acknowledged.
     pub(crate) fn handle_restart(&mut self, common: &mut Common, peer: ReplicaId) {
         if let Some(progress) = self.progress.get_mut(&peer) {
             progress.restart(common.log.last().index);
         }
     }
 
-    /// Returns the largest value that a quorum has reached: `own` is this leader's value, `of` gives those of the
-    /// others.
+    /// Returns the highest value that a quorum has reached. `own` is the leader's value, and `of`
+    /// returns a follower's.
     pub(crate) fn reached_by_quorum(
         &self,
         common: &Common,
@@ -190,7 +198,7 @@ impl Leader {
         members.reached_by_quorum(self.member_value(common, own, of))
     }
 
-    /// Returns a function that gives the value of each member.
+    /// Returns a function that maps each member to its value.
     pub(crate) fn member_value(
         &self,
         common: &Common,
@@ -208,8 +216,8 @@ impl Leader {
 }
 
 impl Progress {
-    /// Returns the last entry that a restarted follower had acknowledged in this term, if its log has nothing of the leader's after
-    /// `hint`, and so has lost it.
+    /// Returns the last entry that a restarted follower had acknowledged in this term, if `hint`
+    /// shows that the follower has lost it.
     fn lost_up_to(&self, term: u64, hint: Position) -> Option<Position> {
         let before_restart = self.acknowledged.filter(|index| *index > self.match_index);
         let acknowledged = before_restart.map(|index| Position::new(index, term));
@@ -236,7 +244,8 @@ impl Progress {
         self.update_sent(last, bytes);
     }
 
-    /// Without entries, the reply says whether the follower has all that was sent before: `prev` is the last of it.
+    /// Sends an AppendEntries. If it is empty, the reply shows whether the follower has received
+    /// everything up to `prev`, the last entry sent.
     fn send_append_entries(&mut self, common: &mut Common, to: ReplicaId, entries: Arc<[Entry]>) {
         let append = AppendEntries {
             stamp: common.next_stamp(),
@@ -270,8 +279,8 @@ impl Common {
         self.send(to, Body::Heartbeat(heartbeat));
     }
 
-    /// Returns the entries from `first` on that fit into a message. If they are not in memory, asks for them from
-    /// storage.
+    /// Returns as many entries starting at `first` as fit into a message. If they are not cached,
+    /// requests them from storage and returns `None`.
     pub(crate) fn entries_for(&mut self, to: ReplicaId, first: u64) -> Option<Arc<[Entry]>> {
         let bytes_max = self.config.message_bytes_max;
         let entries = self.log.cached(first, bytes_max);

@@ -1,21 +1,23 @@
-//! When a replica wakes up: the election timer and the heartbeat timer.
+//! The election timer and the heartbeat timer.
 
 use core::mem;
 
 use crate::Timing;
 use crate::raft::Common;
 
-/// The election timeout doubles at most this often, so that replicas that were cut off for long soon elect a leader
-/// again.
+/// The maximum number of times that the election timeout doubles. The limit lets replicas elect a
+/// leader quickly after a long partition.
 const DOUBLINGS_MAX: u32 = 2;
 
 impl Common {
-    /// Draws the next election timeout, between once and twice the configured one (Raft, section 5.2).
+    /// Picks a random election timeout between the configured value and twice that value (Raft
+    /// §5.2).
     ///
-    /// When several terms have passed without a leader, votes take longer than the timeout, and candidates interrupt
-    /// each other. The timeout then doubles with each term.
+    /// If several terms pass without a leader, voting probably takes longer than the timeout, so
+    /// that candidates interrupt each other. The timeout then doubles with each term.
     ///
-    /// A replica that isn't able to lead waits for one timeout longer, so that the others are elected if they can be.
+    /// A replica that is not eligible to lead waits one timeout longer, so that eligible replicas
+    /// go first.
     pub(crate) fn reset_election_timer(&mut self) {
         let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
         let timeout = self.config.timing.election_nanos() << doublings;
@@ -27,14 +29,14 @@ impl Common {
         self.election_at = self.now.monotonic + least + self.random.below(timeout);
     }
 
-    /// Wakes the replica after a heartbeat interval at the latest. A follower uses this timer to repeat requests that
-    /// may be lost.
+    /// Ensures that the replica wakes within one heartbeat interval. Followers use this timer to
+    /// retry requests.
     pub(crate) fn schedule_heartbeat(&mut self) {
         let next = self.now.monotonic + self.config.timing.heartbeat_nanos();
         self.heartbeat_at = self.heartbeat_at.min(next);
     }
 
-    /// Sets this replica's own timeouts. They are used until the group agrees on others.
+    /// Sets this replica's own timeouts, which apply until the membership specifies others.
     pub(crate) fn set_own_timing(&mut self, timing: Timing) {
         if timing.check().is_ok() {
             self.own_timing = timing;
@@ -42,7 +44,7 @@ impl Common {
         }
     }
 
-    /// Uses the timeouts that are in the membership, or this replica's own if there are none.
+    /// Applies the timeouts from the membership, or this replica's own if the membership has none.
     pub(crate) fn follow_group_timing(&mut self) {
         let group_timing = self.log.membership().timing;
         if mem::replace(&mut self.group_timing, group_timing) != group_timing {
@@ -52,8 +54,8 @@ impl Common {
 
     /// Changes the timeouts and restarts the timers.
     ///
-    /// A leader does not step down at once because the new timeout is shorter: the followers' last replies were due by
-    /// the old one.
+    /// A shorter timeout does not make the leader step down immediately, because the followers'
+    /// last replies were paced by the old one.
     fn set_timing(&mut self, timing: Timing) {
         let by_old_timing = self.last_contact + self.config.timing.election_nanos();
         let by_new_timing = self.now.monotonic + timing.election_nanos();

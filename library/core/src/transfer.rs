@@ -1,8 +1,10 @@
-//! Leadership transfer (thesis, section 3.10).
+//! Leadership transfer (thesis §3.10).
 //!
-//! The leader stops taking proposals, brings the new leader's log up to date, and then lets it start an election at
-//! once. A leader transfers leadership when it is asked to, to a voter with a higher priority, and when it isn't able to lead:
-//! its disk is full, it doesn't vote, or it is a witness. Such a replica is elected if it alone has the newest log.
+//! The leader stops accepting proposals, brings the target's log up to date, and sends TimeoutNow,
+//! which makes the target start an election immediately. A transfer happens on request, when
+//! another voter has a higher priority, or when the leader is not eligible to lead because it has a
+//! full disk, is not a voter, or is a witness. An ineligible replica can be elected if it alone has
+//! the most up-to-date log.
 
 use crate::leader::Leader;
 use crate::message::Body;
@@ -10,11 +12,11 @@ use crate::progress::Progress;
 use crate::raft::Common;
 use crate::{Member, ReplicaId, StepDown, codec_struct};
 
-/// A leadership transfer that is under way.
+/// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Transfer {
     to: ReplicaId,
-    /// When the leader gives up the transfer.
+    /// When the leader aborts the transfer.
     pub(crate) until: u64,
     /// Whether TimeoutNow was sent.
     pub(crate) is_sent: bool,
@@ -25,8 +27,8 @@ codec_struct! {
 }
 
 impl Leader {
-    /// Starts a transfer to this voter, or to the most up-to-date one that is able to lead and in contact. Equal voters take
-    /// turns, since a transfer to one may fail.
+    /// Starts a transfer to `to`, or to the most up-to-date voter that is eligible and in contact.
+    /// Ties are broken round-robin, because a transfer may fail.
     pub(crate) fn transfer_leadership(&mut self, common: &mut Common, to: Option<ReplicaId>) {
         let members = common.log.membership();
         let is_possible = |id: ReplicaId| members.may_lead(id) && to.is_none_or(|to| to == id);
@@ -46,8 +48,9 @@ impl Leader {
         }
     }
 
-    /// Transfers leadership if this replica isn't able to lead, and another voter is able and has the whole log. Not all of
-    /// the log need be committed: the voters that this takes may be down.
+    /// Transfers leadership if this replica is not eligible to lead and an eligible voter has the
+    /// entire log. The log does not have to be fully committed, because the voters needed for that
+    /// may be down.
     pub(crate) fn hand_over_if_unable_to_lead(&mut self, common: &mut Common) {
         if self.transfer.is_some() || common.is_able_to_lead() {
             return;
@@ -61,13 +64,13 @@ impl Leader {
         }
     }
 
-    /// Whether a voter that is able to lead is in contact.
+    /// Returns whether a voter that is eligible to lead is in contact.
     pub(crate) fn has_voter_able_to_lead(&self, common: &Common) -> bool {
         let mut peers = self.progress.iter();
         peers.any(|(id, peer)| peer.could_take_over(common, *id))
     }
 
-    /// Sends TimeoutNow once the new leader has the whole log.
+    /// Sends TimeoutNow once the target has the entire log.
     pub(crate) fn send_timeout_now(&mut self, common: &mut Common) {
         let Some(transfer) = &mut self.transfer else {
             return;
@@ -81,7 +84,7 @@ impl Leader {
         }
     }
 
-    /// Returns why this leader follows when `from` has a higher term.
+    /// Returns the step-down reason for a message with a higher term from `from`.
     pub(crate) fn reason_to_follow(&self, from: ReplicaId) -> StepDown {
         match self.transfer {
             Some(Transfer {
@@ -91,7 +94,8 @@ impl Leader {
         }
     }
 
-    /// Starts a transfer to the caught-up voter with the highest priority, if it is higher than this leader's.
+    /// Starts a transfer to the caught-up voter with the highest priority, if that priority exceeds
+    /// the leader's.
     pub(crate) fn transfer_to_higher_priority(&mut self, common: &mut Common) {
         let now = common.now.monotonic;
         if self.transfer.is_some() || now < self.no_priority_transfer_before {
@@ -118,8 +122,8 @@ impl Leader {
 }
 
 impl Common {
-    /// The least time between an election and a transfer to a voter with a higher priority, and between two such
-    /// transfers. That voter may have failed to lead.
+    /// Returns the minimum delay after an election or a priority transfer before the next priority
+    /// transfer. The delay is needed because the preferred voter may have just failed as leader.
     pub(crate) fn priority_transfer_interval(&self) -> u64 {
         10 * self.config.timing.election_nanos()
     }

@@ -1,4 +1,4 @@
-//! The basic types: replicas, positions in the log, entries, the hard state, and the membership.
+//! Basic types: replica ids, log positions, entries, the hard state and the membership.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,12 +8,12 @@ use bytes::Bytes;
 
 use crate::Timing;
 
-/// No term, index or version ever gets beyond this. A message that claims more is ignored.
+/// An upper bound for terms, indexes and versions. Messages with higher values are ignored.
 pub(crate) const PLAUSIBLE_MAX: u64 = 1 << 62;
 
-/// The id of a replica, unique in its group.
+/// The id of a replica, unique within its cluster.
 ///
-/// An id that doesn't fit into 32 bits is most likely a hash, and is shown in hexadecimal.
+/// An id that does not fit into 32 bits is most likely a hash, and is displayed in hexadecimal.
 ///
 /// ```
 /// # use little_raft_core::ReplicaId;
@@ -38,10 +38,10 @@ impl fmt::Display for ReplicaId {
     }
 }
 
-/// The index and the term of a log entry, shown as `5@2`.
+/// The index and term of a log entry, displayed as `5@2` for index 5 and term 2.
 ///
-/// Positions are ordered by term, then by index. So the greater last position belongs to the more up-to-date log (Raft,
-/// section 5.4.1).
+/// Positions are ordered by term and then by index, so the log with the greater last position is
+/// the more up-to-date one (Raft §5.4.1).
 ///
 /// ```
 /// # use little_raft_core::Position;
@@ -53,12 +53,12 @@ impl fmt::Display for ReplicaId {
 pub struct Position {
     /// The term in which a leader appended the entry.
     pub term: u64,
-    /// The entry's index. The first entry has index 1; index 0 is the place before it.
+    /// The entry's index. The first entry has index 1, and index 0 denotes the position before it.
     pub index: u64,
 }
 
 impl Position {
-    /// The position at `index` with `term`.
+    /// Creates a position from an index and a term.
     pub const fn new(index: u64, term: u64) -> Self {
         Self { term, index }
     }
@@ -79,23 +79,23 @@ impl fmt::Debug for Position {
 /// The kind of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
-    /// An empty entry. A leader begins its term with one, so that earlier entries can commit (Raft, section 8). A follower
-    /// proposes one to find out whether its last proposal was lost.
+    /// An empty entry. A leader starts its term with one, so that earlier entries can be committed
+    /// (Raft §8). A follower proposes one to find out whether its last proposal was lost.
     Noop,
-    /// The payload is a command for the state machine.
+    /// A command for the state machine.
     Command,
-    /// The payload is a [`Membership`]. It is in force from this entry on (Raft, section 6).
+    /// A [`Membership`], which takes effect at this entry (Raft §6).
     Membership,
-    /// The payload belongs to a client's session, which applies each command once however often it is retried (Raft,
-    /// section 8).
+    /// A client session operation. Sessions apply each command exactly once, even if it is retried
+    /// (Raft §8).
     Session,
-    /// The payload belongs to a comparison of the replicas' state machines.
+    /// A step in comparing the digests of the replicas' state machines.
     Digest,
-    /// The time has come at which the state machine wanted to be called.
+    /// The expiry of a timer that the state machine has set.
     Wake,
-    /// The payload belongs to the agreement to skip an earlier entry, which no state machine could apply.
+    /// A step in agreeing to skip an earlier poison entry, which no state machine could apply.
     Skip,
-    /// The payload determines which version of the state machine is in effect.
+    /// A change of the active state machine version.
     Version,
 }
 
@@ -104,84 +104,94 @@ pub enum EntryKind {
 pub struct Entry {
     /// The entry's index and term.
     pub position: Position,
-    /// The number of the [`Proposal`](crate::Proposal) that became this entry. Zero if the leader made it by itself.
+    /// The number of the [`Proposal`](crate::Proposal) that produced this entry, or zero if the
+    /// leader created it.
     pub proposal: u64,
     /// The kind of the payload.
     pub kind: EntryKind,
-    /// The leader's time when it appended the entry, in nanoseconds since 1970. It never goes back along the
-    /// entries of a log. Only the first entry after a snapshot may be earlier than the entries that the snapshot
-    /// covers.
+    /// The leader's time when it appended the entry, in nanoseconds since the Unix epoch.
+    /// Timestamps never decrease within a log, except that the first entry after a snapshot may be
+    /// earlier than the entries in the snapshot.
     pub time: u64,
-    /// CRC-32C of the payload. The proposing replica computes it, and it stays with the entry.
+    /// The CRC-32C of the payload, computed by the proposing replica.
     pub checksum: u32,
-    /// The command. The algorithm never looks into it.
+    /// The payload. The algorithm treats commands as opaque bytes.
     pub payload: Bytes,
 }
 
 impl Entry {
-    /// The bytes that this entry counts for in every limit: its payload and a fixed overhead.
+    /// Returns the size that this entry counts toward all limits: its payload plus a fixed
+    /// overhead.
     pub fn bytes(&self) -> usize {
         self.payload.len() + Self::OVERHEAD_BYTES
     }
 
-    /// The fixed overhead of an entry. Its encoding adds no more than this to the payload.
+    /// The fixed overhead of an entry, which is an upper bound on what its encoding adds to the
+    /// payload.
     pub const OVERHEAD_BYTES: usize = 48;
 }
 
-/// The state that must be durable besides the log (Raft, figure 2: persistent state).
+/// The persistent state other than the log (Raft Figure 2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HardState {
-    /// The newest term that the replica has seen.
+    /// The latest term that the replica has seen (`currentTerm`).
     pub term: u64,
-    /// The candidate that the replica voted for in this term.
+    /// The candidate that received this replica's vote in the current term (`votedFor`).
     pub vote: Option<ReplicaId>,
-    /// An index that is known to be committed. Nothing depends on it; it only makes restarts quicker.
+    /// An index that is known to be committed. It is not needed for safety and only speeds up
+    /// restarts.
     pub committed: u64,
-    /// The least version of a membership that has this replica's id for another data directory. Then this replica
-    /// neither votes nor campaigns until a later one binds it to this directory (rule 13). The version stays here after that.
+    /// The lowest membership version that binds this replica's id to another data directory. If
+    /// set, the replica does not vote or start elections until a later membership binds it to this
+    /// directory. The value is retained afterward.
     pub replaced_in: Option<u64>,
-    /// A position at which a leader had another entry than the one that is committed here. Then this replica must not run:
-    /// it may have the last copy of committed entries.
+    /// A position at which a leader's entry conflicted with a locally committed entry. If set, the
+    /// replica must not run, because it may hold the last copy of committed entries.
     pub diverged_at: Option<Position>,
-    /// The last of the entries that this replica has acknowledged and then lost. It votes as if its log still ended there.
+    /// The last entry that this replica acknowledged and then lost. The replica votes as if its log
+    /// still ended there.
     pub lost_up_to: Option<Position>,
 }
 
 /// The role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// Votes, and counts in majorities.
+    /// A member that votes and counts toward majorities.
     Voter,
-    /// Receives the log, but does not vote or count (thesis, section 4.2.1).
+    /// A member that receives the log but neither votes nor counts toward majorities (thesis
+    /// §4.2.1).
     Learner,
 }
 
-/// A member of a group.
+/// A member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
-    /// The member's replica.
+    /// The member's replica id.
     pub id: ReplicaId,
-    /// The id of the data directory that the member is bound to, once it is known (rule 13).
+    /// The id of the data directory that the member is bound to, once it is known.
     pub directory_id: Option<u64>,
-    /// The address at which peers reach the member, as the cluster writes it (`host:port` for TCP).
+    /// The member's peer address, in the transport's format (`host:port` for TCP).
     pub address: String,
-    /// The current role. `None` if the member only joins with the change under way.
+    /// The current role, or `None` if the change in progress adds the member.
     pub role: Option<Role>,
-    /// The role after the change under way. `None` if the member leaves with it. Without a change, it equals `role`.
+    /// The role after the change in progress, or `None` if that change removes the member. Equal to
+    /// `role` if no change is in progress.
     pub next_role: Option<Role>,
     /// Whether the leader promotes this learner to a voter as soon as it has caught up.
     pub promote_when_caught_up: bool,
-    /// The member that leaves when the leader promotes this learner, which takes its place.
+    /// The member that this learner replaces. It is removed when the learner is promoted.
     pub replaces: Option<ReplicaId>,
-    /// A leader transfers leadership to a caught-up voter with a higher priority.
+    /// The leadership priority. The leader transfers leadership to a caught-up voter with a higher
+    /// priority.
     pub priority: u32,
-    /// Whether the member is a witness: a replica without a state machine, which keeps entries only until full replicas
-    /// have them. It counts like other voters, but leads only to hand over. This never changes.
+    /// Whether the member is a witness: a replica without a state machine that keeps entries only
+    /// until full replicas have them. It counts like any other voter, but leads only until it can
+    /// transfer leadership. This field never changes.
     pub witness: bool,
 }
 
 impl Member {
-    /// A voter at `address`, not yet bound to a data directory.
+    /// Creates a voter at `address` that is not yet bound to a data directory.
     pub fn voter(id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         Self {
             id: id.into(),
@@ -196,7 +206,7 @@ impl Member {
         }
     }
 
-    /// A witness that votes, at `address`, not yet bound to a data directory.
+    /// Creates a voting witness at `address` that is not yet bound to a data directory.
     pub fn witness(id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         Self {
             witness: true,
@@ -205,29 +215,30 @@ impl Member {
     }
 }
 
-/// The members of a group and their common settings.
+/// The members of a cluster and their shared settings. The paper calls this a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
-    /// Rises by one with every change.
+    /// The version, which increases by one with every change.
     pub version: u64,
     /// All members, ordered by id.
     pub members: Vec<Member>,
-    /// The timeouts of all replicas. If there are none, each replica uses its own.
+    /// The cluster-wide timeouts. If `None`, each replica uses its own.
     pub timing: Option<Timing>,
 }
 
-/// The identity of a replica. It is stored beside the log and checked before anything else is read.
+/// The identity of a replica. It is stored next to the log and checked before anything else is
+/// read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster: a hash of its token and initial members.
+    /// The cluster id, a hash of the cluster's token and initial members.
     pub cluster: u64,
-    /// The replica.
+    /// The replica id.
     pub replica: ReplicaId,
-    /// The id of the data directory: a random number, never zero, drawn when the directory is made.
+    /// The id of the data directory, a random nonzero number chosen when the directory is created.
     pub directory_id: u64,
-    /// The number of the current start. A storage counts: 1 at the first, and one more at each. Then
-    /// [`number_start`](Self::number_start) gives the final one.
+    /// The incarnation number. The storage provides a counter that starts at 1 and increases with
+    /// each restart, and [`number_start`](Self::number_start) derives the final value from it.
     pub boot: u64,
-    /// The members that the group began with.
+    /// The members that the cluster was bootstrapped with.
     pub initial_members: Vec<Member>,
 }

@@ -1,10 +1,11 @@
 //! Witnesses: voters without a state machine.
 //!
-//! A witness keeps committed entries until enough full replicas have them durably: each majority must have one of these. Its log
-//! then begins after them, without a snapshot. So a witness needs little more than its vote and the newest entries.
+//! A witness keeps committed entries until they are durable on enough full replicas that every
+//! majority contains one. It then discards them without taking a snapshot, so it stores little more
+//! than its vote and the most recent entries.
 //!
-//! A witness is elected only if it alone has the newest log. Then it brings the others up to date, and hands over to a full
-//! replica (`transfer.rs`).
+//! A witness is elected only if it alone has the most up-to-date log. It then brings the others up
+//! to date and transfers leadership to a full replica (see `transfer.rs`).
 
 use alloc::vec::Vec;
 
@@ -13,23 +14,25 @@ use crate::raft::Common;
 use crate::{Membership, RaftEvent, ReplicaId};
 
 impl Membership {
-    /// Whether `id` can serve as a leader: it votes, by its current or next role, and is no witness.
+    /// Returns whether `id` is eligible to lead: it is a voter in its current or next role, and not
+    /// a witness.
     pub fn may_lead(&self, id: ReplicaId) -> bool {
         self.is_voter(id) && !self.is_witness(id)
     }
 
-    /// Whether `id` is a witness.
+    /// Returns whether `id` is a witness.
     pub fn is_witness(&self, id: ReplicaId) -> bool {
         self.member(id).is_some_and(|member| member.witness)
     }
 }
 
 impl Leader {
-    /// Whether enough full replicas have all entries after a change, if witnesses vote. Witnesses may have dropped what the
-    /// others lack.
+    /// Returns whether enough full replicas would have all entries after a change. This matters
+    /// only if there are voting witnesses, which may have dropped entries that other replicas lack.
     ///
-    /// After the change, two full voters must have all entries, or one if it is the only full voter. But if fewer than two
-    /// have them before the change, one is enough: a dead replica must still be removable.
+    /// Two full voters must have all entries, or one if it is the only full voter. One is also
+    /// enough if fewer than two have them before the change, so that a failed replica can still be
+    /// removed.
     pub(crate) fn has_possible_successor(&self, common: &Common, next: &Membership) -> bool {
         let dropped = self.progress.values().map(|peer| peer.compact_to).max();
         let wanted = self.last_at_heartbeat.max(dropped.unwrap_or(0));
@@ -48,10 +51,11 @@ impl Leader {
         after.len() == next.voters().count() || count_ready(&after) >= needed
     }
 
-    /// Decides up to which index each witness may drop its entries. The next AppendEntries tells it.
+    /// Computes the index up to which each witness may drop its entries. The next AppendEntries
+    /// carries it.
     ///
-    /// The index doesn't depend on what the witness has acknowledged. A witness with a full disk can't store a new term, so it
-    /// acknowledges nothing to a new leader.
+    /// The index does not depend on the witness's acknowledgments, because a witness with a full
+    /// disk cannot persist a new term and so acknowledges nothing to a new leader.
     pub(crate) fn compact_witnesses(&mut self, common: &Common) {
         let members = common.log.membership();
         let durable = self.member_value(common, common.log.durable(), |peer| peer.match_index);
@@ -66,12 +70,12 @@ impl Leader {
 }
 
 impl Common {
-    /// A witness has nothing to apply. It counts all entries as applied that are committed and durable.
+    /// Marks all committed, durable entries as applied, because a witness has no state machine.
     pub(crate) fn skip_apply(&mut self) {
         self.log.applied = self.committed.min(self.log.durable());
     }
 
-    /// Drops the entries up to `index`, if this replica is a witness. It drops only those that are committed and durable here.
+    /// On a witness, drops the entries up to `index` that are committed and locally durable.
     pub(crate) fn compact_if_witness(&mut self, index: u64) {
         if self.config.witness && index > self.log.base().index {
             self.skip_apply();
@@ -79,10 +83,12 @@ impl Common {
         }
     }
 
-    /// Reports if the membership and the configuration disagree about whether this replica is a witness. The group
-    /// would rely on entries or a state that the replica doesn't keep.
+    /// Emits an event if the membership and the configuration disagree on whether this replica is a
+    /// witness, because the cluster would then rely on entries or state that the replica does not
+    /// keep.
     ///
-    /// Only a member with this data directory counts. Any other may be a former replica with the same id.
+    /// Only a member bound to this data directory is checked. Any other may be an earlier replica
+    /// with the same id.
     pub(crate) fn check_witness(&mut self, membership: &Membership) {
         let own = membership.member(self.config.id);
         if own.is_some_and(|member| {
@@ -93,8 +99,9 @@ impl Common {
         }
     }
 
-    /// Does the same for a member without a data directory, once the log has all that the leader has committed. A former replica
-    /// with this id was removed before that. So a new replica stops before it is promoted.
+    /// Performs the same check for a member that is not bound yet, once the log has reached the
+    /// leader's commit index. Any earlier replica with this id has been removed by then, and a
+    /// misconfigured new replica stops before it is promoted.
     pub(crate) fn check_unbound_witness(&mut self, leader_committed: u64) {
         let own = self.log.membership().member(self.config.id);
         let differs = own.is_some_and(|member| {

@@ -1,4 +1,4 @@
-//! Tests of the encoding: it is complete and stable, and decoding is safe for any bytes.
+//! Tests that the encoding is complete and stable, and that decoding arbitrary bytes is safe.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ impl Any {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        // Small and large numbers, the least and the greatest.
+        // Include the extremes as well as small and large numbers.
         match self.0 % 5 {
             0 => 0,
             1 => u64::MAX,
@@ -399,8 +399,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// If these bytes change, the format has changed: the log can't read older files, and replicas of different versions
-/// can't talk.
+/// A change to these bytes is a format change: older log files become unreadable, and different
+/// versions can no longer communicate.
 #[test]
 fn the_bytes_of_an_entry_are_these() {
     let expected = concat!(
@@ -470,7 +470,7 @@ fn p58_errors_name_the_unknown_value() {
     assert_eq!(error, DecodeError::Unknown("entry kind", 77));
     assert_eq!(
         error.to_string(),
-        "unknown entry kind 77: of a newer version, or damaged"
+        "unknown entry kind 77 (the data is corrupted or from a newer version)"
     );
     (entry[16], entry[17]) = (1, 1);
     let error = Entry::from_bytes(entry.into()).unwrap_err();

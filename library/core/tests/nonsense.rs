@@ -1,4 +1,5 @@
-//! Messages that no correct replica sends. They never cause a panic (rule 11), and obviously wrong ones change nothing.
+//! Tests with messages that no correct replica sends. They must never cause a panic, and clearly
+//! invalid ones must have no effect.
 
 mod peer;
 
@@ -18,13 +19,13 @@ use peer::{identity, message};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// Replica 1 of three, with an empty log and a clock.
+/// Replica 1 of a three-replica cluster, with an empty log and a clock.
 struct One {
     raft: Raft,
     now: u64,
-    /// All messages from the replica, the oldest first.
+    /// All messages that the replica has sent, oldest first.
     sent: Vec<Message>,
-    /// How many pieces of snapshots it wanted to store.
+    /// The number of snapshot chunks that the replica has accepted.
     pieces: usize,
 }
 
@@ -47,7 +48,7 @@ impl One {
         };
         let raft = Raft::new(config, restored, Now::default());
         Self {
-            raft: raft.expect("a timing that works"),
+            raft: raft.expect("timeouts should be valid"),
             now: 0,
             sent: Vec::new(),
             pieces: 0,
@@ -74,7 +75,7 @@ impl One {
             self.pieces += out.pieces.len();
             let whole = out.pieces.into_iter().filter(|(_, piece)| piece.done);
             inputs.extend(whole.map(|(_, piece)| Input::SnapshotStored(piece.base)));
-            // No entry can be read from storage.
+            // Every read from storage fails.
             inputs.extend(
                 out.fetch
                     .into_iter()
@@ -93,7 +94,7 @@ impl One {
         self.step(Input::Message(message(from, term, body).into()));
     }
 
-    /// The replica follows 2 in term 5 and has the entries 1@5 to 3@5.
+    /// Returns a replica that follows 2 in term 5 and has entries 1@5 to 3@5.
     fn following() -> Self {
         let mut one = Self::new();
         let entries = (1..=3).map(|index| entry(index, 5)).collect();
@@ -103,7 +104,7 @@ impl One {
         one
     }
 
-    /// The replica leads, elected by 2.
+    /// Returns a replica that was elected with the vote of 2.
     fn leading() -> Self {
         let mut one = Self::new();
         for _ in 0..10 * SECOND / 100_000_000 {
@@ -123,7 +124,7 @@ impl One {
                 return one;
             }
         }
-        panic!("it never leads");
+        panic!("the replica was never elected");
     }
 }
 
@@ -161,17 +162,17 @@ fn append_and_commit(prev: Position, entries: Vec<Entry>, committed: u64) -> Bod
 fn malformed_entries_are_not_appended() {
     let at = Position::new;
     let cases = [
-        ("a gap behind prev", at(3, 5), vec![entry(5, 5)]),
-        ("a gap within", at(3, 5), vec![entry(4, 5), entry(6, 5)]),
+        ("a gap after prev", at(3, 5), vec![entry(5, 5)]),
+        ("a gap between entries", at(3, 5), vec![entry(4, 5), entry(6, 5)]),
         (
             "the same index twice",
             at(3, 5),
             vec![entry(4, 5), entry(4, 5)],
         ),
-        ("a falling term", at(3, 5), vec![entry(4, 5), entry(5, 4)]),
+        ("a decreasing term", at(3, 5), vec![entry(4, 5), entry(5, 4)]),
         ("a term below prev's", at(3, 5), vec![entry(4, 4)]),
         ("a term above the leader's", at(3, 5), vec![entry(4, 6)]),
-        ("the greatest index", at(u64::MAX, 5), vec![entry(0, 5)]),
+        ("the maximum index", at(u64::MAX, 5), vec![entry(0, 5)]),
     ];
     for (what, prev, entries) in cases {
         let mut one = One::following();
@@ -189,7 +190,8 @@ fn malformed_entries_are_not_appended() {
     }
 }
 
-/// The second leader's request removes entries that the first one has verified. They no longer count as verified.
+/// The second leader's request removes entries that the first leader had verified, so they must no
+/// longer count as verified.
 #[test]
 fn two_leaders_of_one_term_commit_only_existing_entries() {
     let mut one = One::following();
@@ -202,7 +204,7 @@ fn two_leaders_of_one_term_commit_only_existing_entries() {
     one.raft.check_invariants();
 }
 
-/// Such entries are not appended, so they don't count as verified.
+/// These entries are not appended, so they must not count as verified.
 #[test]
 fn entries_that_contradict_committed_ones_are_not_verified() {
     let mut one = One::following();
@@ -263,11 +265,12 @@ fn an_impossible_snapshot_is_not_stored() {
         one.pieces
     };
     assert_eq!(stored(u64::MAX, 5), 0);
-    assert_eq!(stored(10, 6), 0, "its term is higher than its sender's");
-    assert_eq!(stored(10, 5), 1, "it is possible");
+    assert_eq!(stored(10, 6), 0, "the snapshot's term is above the sender's");
+    assert_eq!(stored(10, 5), 1, "the snapshot is valid");
 }
 
-/// With such a version no further change would be possible, and with such timeouts heartbeats would take centuries.
+/// The maximum version would prevent any further change, and the maximum timeouts would put
+/// centuries between heartbeats.
 #[test]
 fn an_impossible_membership_is_not_appended() {
     let possible = Membership::initial((1..=3).map(|id| Member::voter(id, "")));
@@ -300,8 +303,7 @@ fn an_impossible_membership_is_not_appended() {
     }
 }
 
-/// A generator of random messages: with correct numbers, numbers that are off by one, and the least and greatest
-/// numbers.
+/// A generator of random messages whose numbers are correct, off by one, or extreme.
 struct Any(u64);
 
 impl Any {
@@ -332,7 +334,7 @@ impl Any {
 
     fn body(&mut self, raft: &Raft, heard: Option<&Message>) -> Body {
         let last = raft.last().index;
-        // Some messages answer a real request.
+        // Some messages are replies to real requests.
         let number = match heard.map(|message| &message.body) {
             Some(Body::RequestVote(vote)) => vote.number,
             Some(Body::AppendEntries(append)) => append.stamp.number,
@@ -466,7 +468,7 @@ fn no_message_causes_a_panic() {
                 _ => {
                     let heard = one.sent.pop();
                     let body = any.body(&one.raft, heard.as_ref());
-                    // Terms rise slowly. Otherwise the first message would make all later ones old.
+                    // Raise the term slowly, or the first message would make all later ones stale.
                     let term = (one.raft.term() + 1).saturating_sub(any.below(5) / 2);
                     one.hear(2 + any.below(2), term, body);
                 }

@@ -1,4 +1,4 @@
-//! Properties that need loops or comparisons, and so don't fit into a script.
+//! Tests that need loops or comparisons and so cannot be written as scenarios.
 
 mod peer;
 
@@ -27,7 +27,7 @@ fn config(id: u64) -> Config {
     }
 }
 
-/// Returns one replica of three. Its log has entries with these terms.
+/// Returns a replica of a three-replica cluster, with log entries of the given terms.
 fn replica(id: u64, terms: &[u64], now: Now) -> Raft {
     replica_of(config(id), terms, now)
 }
@@ -65,14 +65,15 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
         memberships: Vec::new(),
         tail,
     };
-    Raft::new(config, restored, now).expect("a timing that works")
+    Raft::new(config, restored, now).expect("timeouts should be valid")
 }
 
 fn at(monotonic: u64) -> Now {
     Now { monotonic, wall: 5 }
 }
 
-/// Flushes writes and applies entries at once, until nothing is left to do. Returns the messages.
+/// Completes writes and applies entries immediately until the replica is idle. Returns the messages
+/// that it sent.
 fn drain(raft: &mut Raft, now: Now) -> Vec<Message> {
     let mut messages = Vec::new();
     loop {
@@ -103,7 +104,7 @@ fn drain(raft: &mut Raft, now: Now) -> Vec<Message> {
     }
 }
 
-/// Lets the replica be elected by the third one. Returns the first messages of the new leader.
+/// Elects the replica with the vote of replica 3, and returns its first messages as leader.
 fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
     raft.step(now, Input::Wake);
     let mut messages = drain(raft, now);
@@ -112,7 +113,7 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
             Body::RequestVote(vote) if message.to == ReplicaId(3) => Some((message, vote)),
             _ => None,
         });
-        let (message, vote) = asked.expect("a vote asked for");
+        let (message, vote) = asked.expect("candidate should request a vote");
         let reply = Message {
             from: message.to,
             to: message.from,
@@ -132,8 +133,8 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
     messages
 }
 
-/// Exchanges messages between a leader and the second replica until their logs are equal. Returns the number of round
-/// trips.
+/// Exchanges messages between a leader and replica 2 until their logs match. Returns the number of
+/// round trips.
 fn rounds_to_converge(leader: &[u64], follower: &[u64]) -> usize {
     let mut first = replica(1, leader, at(0));
     let now = at(first.deadline());
@@ -142,11 +143,11 @@ fn rounds_to_converge(leader: &[u64], follower: &[u64]) -> usize {
     converge(first, second, messages, now)
 }
 
-/// The same, beginning with these messages.
+/// Like `rounds_to_converge`, but starts with the given messages.
 fn converge(mut first: Raft, mut second: Raft, mut messages: Vec<Message>, now: Now) -> usize {
     let mut rounds = 0;
     while second.last() != first.last() {
-        assert!(rounds < 50_000, "they never agree");
+        assert!(rounds < 50_000, "the logs do not converge");
         rounds += 1;
         for message in messages.drain(..) {
             if message.to == ReplicaId(2) {
@@ -167,8 +168,8 @@ fn converge(mut first: Raft, mut second: Raft, mut messages: Vec<Message>, now: 
     rounds
 }
 
-/// Returns the terms of a log with `runs` terms and `length` entries in each. Every second term is left out, from
-/// `first` on.
+/// Returns the terms of a log with `runs` terms of `length` entries each, using every other term
+/// starting at `first`.
 fn runs(first: u64, runs: u64, length: u64) -> Vec<u64> {
     (0..runs * length)
         .map(|place| first + 2 * (place / length))
@@ -192,15 +193,15 @@ fn p18_ten_thousand_diverged_entries_converge_in_a_round_a_term() {
 #[test]
 fn p18_one_probe_finds_a_follower_with_a_shorter_or_longer_log() {
     let long: Vec<u64> = (0..10_000).map(|place| 1 + place / 100).collect();
-    // A probe, the first entries, and all other entries.
+    // One round each for the probe, the first entries and the remaining entries.
     assert_eq!(rounds_to_converge(&long, &[]), 3);
-    // A probe, and the entries that replace the end of the log.
+    // One round for the probe and one for the entries that overwrite the end of the log.
     let (leader, follower) = ([vec![1; 5000], vec![3]], [vec![1; 5000], vec![2; 5000]]);
     let rounds = rounds_to_converge(&leader.concat(), &follower.concat());
     assert_eq!(rounds, 2);
 }
 
-/// Pitfall 16: a late rejection never lowers the match index, and the logs are equal in the end.
+/// A stale rejection never lowers the match index, and the logs still converge.
 #[test]
 fn p16_a_late_rejection_never_lowers_the_match_index() {
     let (leader, follower) = (runs(2, 9, 3), runs(1, 9, 3));
@@ -245,11 +246,11 @@ fn p16_a_late_rejection_never_lowers_the_match_index() {
 fn outcome(message: &Message) -> &AppendOutcome {
     match &message.body {
         Body::AppendEntriesReply(reply) => &reply.outcome,
-        other => panic!("a follower says {other:?}"),
+        other => panic!("unexpected message from a follower: {other:?}"),
     }
 }
 
-/// Whether the message repeats no entries up to the match index.
+/// Returns whether the message avoids resending entries up to the match index.
 fn follows(message: &Message, matched: u64) -> bool {
     !matches!(&message.body, Body::AppendEntries(append) if append.prev.index < matched)
 }
@@ -268,7 +269,7 @@ fn impossible_timeouts_are_refused() {
         ("too close", timing(51, 100), false),
         ("more than an hour", timing(50, 3_600_001), false),
         (
-            "doubled out of range",
+            "overflows when doubled",
             Timing {
                 heartbeat: Duration::MAX,
                 election: Duration::MAX,
@@ -300,13 +301,14 @@ fn p03_positions_order_by_term_then_index() {
     assert_eq!(format!("{:?}", rising[3]), "3@2");
 }
 
-/// Returns a leader that is replicating, transferring leadership and reading. Its clock is `shift` nanoseconds ahead.
+/// Returns a leader with a proposal, a leadership transfer and a read in progress. Its clock is
+/// `shift` nanoseconds ahead.
 fn busy_leader(shift: u64) -> Raft {
     let mut raft = replica(1, &[1, 1], at(shift));
-    // The random election timeout does not depend on the time.
+    // The random election timeout does not depend on the current time.
     let now = at(raft.deadline());
     elect(&mut raft, now);
-    // The first heartbeat is due at once.
+    // The first heartbeat is due immediately.
     raft.step(now, Input::Wake);
     let payload = Bytes::from_static(b"x");
     let (number, proposal) = (1, Proposal::command(7, payload));
@@ -347,8 +349,8 @@ fn fingerprints_differ_for_states_that_behave_differently() {
     flushed.outputs(at(0));
     let states = [
         ("untouched", later(0, Input::Wake)),
-        ("nearer to its election", later(1_000_000, Input::Wake)),
-        ("asking around", later(900_000_000, Input::Wake)),
+        ("closer to its election timeout", later(1_000_000, Input::Wake)),
+        ("pre-candidate", later(900_000_000, Input::Wake)),
         ("with a full disk", later(0, Input::HasDiskSpace(false))),
         ("with a read", later(0, Input::Read(1))),
         (
@@ -360,7 +362,7 @@ fn fingerprints_differ_for_states_that_behave_differently() {
             fingerprint(&replica(1, &[1, 2], at(1000))),
         ),
         ("leading", fingerprint(&leader)),
-        ("leading and flushed", fingerprint(&flushed)),
+        ("leading and synced", fingerprint(&flushed)),
     ];
     for (place, (one, digest)) in states.iter().enumerate() {
         for (other, other_digest) in &states[..place] {
@@ -384,7 +386,7 @@ fn waking_too_early_changes_nothing() {
     assert_eq!(raft.deadline(), deadline);
 }
 
-/// Rule 12: if the state machine is slow, the other entries stay in the log.
+/// If the state machine is slow, the remaining entries stay in the log instead of being queued.
 #[test]
 fn only_a_few_batches_wait_to_be_applied() {
     let mut raft = replica(1, &[1], at(0));
@@ -413,10 +415,10 @@ fn only_a_few_batches_wait_to_be_applied() {
     }
     assert_eq!(raft.committed(), raft.last().index);
     let handed = ends.len();
-    assert!((1..10).contains(&handed), "{handed} batches wait");
+    assert!((1..10).contains(&handed), "{handed} batches are pending");
     raft.step(now, Input::Applied(ends[0]));
     let next = raft.outputs(now).apply;
-    assert_ne!(next, Apply::Nothing, "there is room for another");
+    assert_ne!(next, Apply::Nothing, "another batch should be released");
 }
 
 /// Returns the reply of replica 2 to an AppendEntries.
@@ -442,7 +444,8 @@ fn acknowledged(message: &Message) -> Option<Message> {
     })
 }
 
-/// Pitfall 11: replicas with the same seed draw different election timeouts, in each round and after each restart.
+/// Replicas with the same seed get different election timeouts, in every round and after every
+/// restart.
 #[test]
 fn p11_election_timeouts_differ_by_replica_start_and_round() {
     let mut waits = BTreeSet::new();
@@ -455,7 +458,7 @@ fn p11_election_timeouts_differ_by_replica_start_and_round() {
         let members = (1..=3).map(|id| Member::voter(id, ""));
         let mut restored = Restored::default();
         restored.base.membership = Membership::initial(members);
-        let mut raft = Raft::new(config, restored, at(0)).expect("a timing that works");
+        let mut raft = Raft::new(config, restored, at(0)).expect("timeouts should be valid");
         let mut now = 0;
         for _ in 0..4 {
             waits.insert(raft.deadline() - now);
@@ -467,8 +470,8 @@ fn p11_election_timeouts_differ_by_replica_start_and_round() {
     assert_eq!(waits.len(), 3 * 4 * 4);
 }
 
-/// On a busy machine votes can take longer than an election timeout. Candidates would then interrupt each other
-/// forever.
+/// On an overloaded host, voting can take longer than an election timeout. Without backoff,
+/// candidates would interrupt each other forever.
 #[test]
 fn the_election_timeout_doubles_without_a_leader() {
     let mut raft = replica(1, &[1], at(0));
@@ -503,11 +506,11 @@ fn the_election_timeout_doubles_without_a_leader() {
     );
     assert!(
         raft.deadline() - now.monotonic < 2 * timeout,
-        "there is a leader"
+        "the timeout should reset once there is a leader"
     );
 }
 
-/// The wall clock is only written into entries, where it never goes back.
+/// The wall clock is used only for entry timestamps, which never decrease.
 #[test]
 fn p57_a_wall_clock_that_jumps_changes_only_the_times_of_entries() {
     const HOUR: u64 = 3_600_000_000_000;
@@ -523,7 +526,7 @@ fn p57_a_wall_clock_that_jumps_changes_only_the_times_of_entries() {
             let proposal = Proposal::command(0, Bytes::new());
             raft.step(now, Input::Propose { number, proposal });
             let out = raft.outputs(now);
-            let write = out.write.expect("an entry to remember");
+            let write = out.write.expect("proposal should cause a write");
             times.extend(write.entries.iter().map(|entry| entry.time));
             decisions.push((out.messages.len(), out.events, out.refused));
             decisions.push((raft.deadline() as usize, Vec::new(), Vec::new()));
@@ -537,7 +540,7 @@ fn p57_a_wall_clock_that_jumps_changes_only_the_times_of_entries() {
     assert_eq!(though_it_jumps, as_ever);
 }
 
-/// Rule 12: the messages of a follower may be lost, although those of its leader arrive.
+/// A follower's messages may be lost even though the leader's messages arrive.
 #[test]
 fn reads_without_a_reply_are_refused_at_a_limit() {
     let mut raft = replica(1, &[1], at(1));

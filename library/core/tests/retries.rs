@@ -1,4 +1,5 @@
-//! A failed operation is tried again, but not at once: it would most likely fail again.
+//! Tests that failed operations are retried later, because an immediate retry would probably fail
+//! again.
 
 mod peer;
 
@@ -12,8 +13,8 @@ use peer::{identity, message};
 
 const LAST: u64 = 30;
 
-/// Returns the leader of a follower with an empty log. The leader's log begins after `base`, and none of its entries
-/// are in memory.
+/// Returns a leader whose follower has an empty log. The leader's log starts after `base`, and none
+/// of its entries are cached.
 fn leader(base: u64) -> (Raft, Now) {
     let initial_members = vec![Member::voter(1, "a"), Member::voter(2, "b")];
     let identity = identity(1, &initial_members);
@@ -34,7 +35,7 @@ fn leader(base: u64) -> (Raft, Now) {
         ..Restored::default()
     };
     let config = Config::new(&identity);
-    let mut raft = Raft::new(config, restored, Now::default()).expect("it is whole");
+    let mut raft = Raft::new(config, restored, Now::default()).expect("timeouts should be valid");
     let now = Now {
         monotonic: raft.deadline(),
         wall: 0,
@@ -86,13 +87,13 @@ fn entries_that_cannot_be_read_are_not_fetched_again_at_once() {
         .outputs(now)
         .fetch
         .pop()
-        .expect("the follower lacks all entries");
+        .expect("leader should fetch the follower's missing entries");
     let (to, entries) = (fetch.to, Vec::new());
     raft.step(now, Input::Fetched(to, entries));
     assert!(raft.outputs(now).fetch.is_empty());
 }
 
-/// The entries were being read from the disk, which may never finish.
+/// The pending read from disk may never complete.
 #[test]
 fn a_leader_does_not_wait_for_entries_that_its_follower_already_has() {
     let (mut raft, now) = leader(0);
@@ -121,6 +122,6 @@ fn a_leader_does_not_wait_for_entries_that_its_follower_already_has() {
     );
     let sent = raft.outputs(now).messages;
     let has_entries =
-        |body: &Body| matches!(body, Body::AppendEntries(it) if !it.entries.is_empty());
+        |body: &Body| matches!(body, Body::AppendEntries(append) if !append.entries.is_empty());
     assert!(sent.iter().any(|message| has_entries(&message.body)), "{sent:?}");
 }

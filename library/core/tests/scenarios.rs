@@ -1,13 +1,14 @@
-//! Plays every script in `scenarios/` with a few replicas, and compares the transcript with the expected one.
+//! Runs every scenario in `scenarios/` and compares its transcript with the expected one.
 //!
-//! A script is a list of steps. Each step has commands, a line `----`, and the expected transcript.
-//! `harness/command.rs` describes the commands, and `harness/checks.rs` the properties that are checked in every
-//! script.
+//! A scenario is a list of steps, each consisting of commands, a `----` line and the expected
+//! transcript. `harness/command.rs` documents the commands, and `harness/checks.rs` the safety
+//! properties that are checked throughout. A `pNN_` prefix refers to a row of
+//! `testing/pitfalls.md`.
 //!
-//! `UPDATE_SCENARIOS=1 cargo test -p littleraft-core --test scenarios` writes the current transcripts into the
-//! scripts. With `SCENARIO=name`, only scripts with this text in their name are played.
+//! `UPDATE_SCENARIOS=1 cargo test -p littleraft-core --test
+//! scenarios` rewrites the expected transcripts. `SCENARIO=text` runs only the scenarios whose name contains `text`.
 //!
-//! The scripts in `recordings/` are stories for the page (`harness/story.rs`).
+//! The scenarios in `recordings/` produce the dashboard's recordings (see `harness/story.rs`).
 
 mod harness;
 
@@ -18,7 +19,7 @@ fn every_script_plays_as_written() {
     let wanted = std::env::var("SCENARIO").unwrap_or_default();
     let mut scripts = scripts_in("tests/scenarios");
     scripts.retain(|path| path.to_string_lossy().contains(&wanted));
-    assert!(!scripts.is_empty(), "no script is called {wanted:?}");
+    assert!(!scripts.is_empty(), "no scenario matches {wanted:?}");
     let failures: Vec<String> = scripts
         .iter()
         .filter_map(|path| harness::play(path))
@@ -26,7 +27,8 @@ fn every_script_plays_as_written() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// Without its bug, each story keeps all promises. `.ci/recordings` also plays it with the bug, and writes the recordings.
+/// Each recording passes all safety checks without its bug. `.ci/recordings` also runs it with the
+/// bug and writes the result.
 #[test]
 fn every_story_can_be_recorded() {
     for path in scripts_in("tests/recordings") {
@@ -36,8 +38,8 @@ fn every_story_can_be_recorded() {
 
 fn scripts_in(folder: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-    let files = std::fs::read_dir(&folder).expect("the folder of scripts");
-    let files = files.map(|file| file.expect("a file in it").path());
+    let files = std::fs::read_dir(&folder).expect("scenario directory should be readable");
+    let files = files.map(|file| file.expect("directory entry should be readable").path());
     let mut files: Vec<PathBuf> = files.collect();
     files.sort();
     files

@@ -1,4 +1,4 @@
-//! Tests of witnesses that don't fit into a script.
+//! Witness tests that cannot be written as scenarios.
 
 mod peer;
 
@@ -16,7 +16,7 @@ const NOW: Now = Now {
     wall: 0,
 };
 
-/// Returns replica 1 of three. It follows 2 and has the entries 1@5 to 3@5.
+/// Returns replica 1 of three, which follows 2 and has entries 1@5 to 3@5.
 fn replica(witness: bool) -> Raft {
     let member = |id| match id == 1 && witness {
         true => Member::witness(id, ""),
@@ -36,7 +36,7 @@ fn replica(witness: bool) -> Raft {
         base,
         ..Restored::default()
     };
-    let mut raft = Raft::new(config, restored, NOW).expect("a timing that works");
+    let mut raft = Raft::new(config, restored, NOW).expect("timeouts should be valid");
     let append = AppendEntries {
         stamp: Stamp::default(),
         prev: Position::default(),
@@ -61,7 +61,7 @@ fn entry(index: u64, term: u64) -> Entry {
     }
 }
 
-/// Flushes all writes and returns all messages.
+/// Completes all writes and returns all messages sent.
 fn said(raft: &mut Raft) -> Vec<Body> {
     let mut said = Vec::new();
     loop {

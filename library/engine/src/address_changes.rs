@@ -1,10 +1,11 @@
-//! Members that have moved: the others reach them at another address than the one that the group has recorded.
+//! Updates the membership when a member is reachable at a different address than the recorded one.
 //!
-//! The network uses a new address as soon as the member answers there. This value decides when the group records it. A member
-//! must have been found there for ten election timeouts. So an original that was only restarted keeps its place, though a copy
-//! of its data directory runs elsewhere.
+//! The network uses a new address as soon as the member responds there, but the change is only
+//! recorded after ten election timeouts. This delay keeps a copy of a data directory from
+//! displacing the original while the original restarts.
 //!
-//! The leader records where it has found its followers. It can't find itself, so a follower records the leader's address.
+//! The leader records the addresses of its followers. A follower records the leader's address,
+//! because the leader cannot observe its own.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +13,14 @@ use little_raft_core::{Change, Membership, Now, Raft, ReplicaId, State};
 
 use crate::identity::meaning;
 
-/// For how many election timeouts a member must be found at another address.
+/// The number of election timeouts after which a new address is recorded.
 const PROOF: u32 = 10;
 
-/// The members that were found elsewhere.
+/// Tracks members that were reached at an unrecorded address.
 #[derive(Debug, Default)]
 pub struct AddressChanges {
     found: BTreeMap<ReplicaId, Found>,
-    /// When the next change may be proposed.
+    /// The earliest time for the next proposal.
     next: u64,
 }
 
@@ -30,7 +31,7 @@ struct Found {
 }
 
 impl AddressChanges {
-    /// Notes that a replica was reached at this address, or that this replica says so about itself.
+    /// Records that replica `id`, which may be this replica, is reachable at `address`.
     pub fn found(&mut self, now: Now, raft: &Raft, id: ReplicaId, address: String) {
         let members = raft.membership();
         if members.member(id).is_none() && id != raft.config().id {
@@ -44,7 +45,7 @@ impl AddressChanges {
         }
     }
 
-    /// When [`changes`](Self::changes) may have something to propose; `u64::MAX` for never.
+    /// Returns when [`changes`](Self::changes) should next be called, or `u64::MAX` for never.
     pub fn deadline(&self, raft: &Raft) -> u64 {
         let members = raft.membership();
         let moved = self.moved(members);
@@ -56,7 +57,7 @@ impl AddressChanges {
     pub fn changes(&mut self, now: Now, raft: &Raft) -> Vec<Change> {
         let (members, us) = (raft.membership(), raft.config().id);
         let Some(leader) = raft.leader() else {
-            // Nobody could record them.
+            // Without a leader, no change can be committed.
             self.next = now.monotonic.saturating_add(proof(raft));
             return Vec::new();
         };
@@ -74,7 +75,7 @@ impl AddressChanges {
         moving.iter().map(change).collect()
     }
 
-    /// The members whose recorded address is not where they were found.
+    /// Returns the members that were reached at an address other than the recorded one.
     fn moved<'a>(
         &'a self,
         members: &'a Membership,
@@ -85,8 +86,9 @@ impl AddressChanges {
         })
     }
 
-    /// Adds the members whose recorded addresses the others now have: two that swapped their addresses must be recorded
-    /// together. Leaves out who has the address of a member that was found nowhere else.
+    /// Extends `moving` with the members whose recorded addresses they take over, because members
+    /// that swap addresses must be updated together. Omits any member that takes the address of a
+    /// member that has not moved.
     fn with_displaced(&self, members: &Membership, mut moving: Vec<ReplicaId>) -> Vec<ReplicaId> {
         let has_moved = |id: ReplicaId| self.moved(members).any(|(other, _)| other == id);
         let mut at = 0;
@@ -108,7 +110,8 @@ impl AddressChanges {
         }
     }
 
-    /// The other member whose recorded address is where `id` was found.
+    /// Returns the other member, if any, whose recorded address is the one at which `id` was
+    /// reached.
     fn displaced(&self, members: &Membership, id: ReplicaId) -> Option<ReplicaId> {
         let address = &self.found[&id].address;
         let mut others = members.members.iter().filter(|member| member.id != id);
@@ -137,7 +140,8 @@ mod tests {
     const ELECTION: Duration = Duration::from_secs(1);
     const LEADER: ReplicaId = ReplicaId(2);
 
-    /// Returns what a follower has to propose so many election timeouts after it has found replicas at these addresses.
+    /// Returns the changes that a follower proposes after `at` election timeouts. Each item of
+    /// `found` is a time, a replica id and an address.
     fn proposed(found: &[(u64, u64, &str)], at: u64) -> Vec<Change> {
         let mut follower = engine(ELECTION);
         follower.step(START, EngineInput::message(heartbeat().into()));
@@ -161,7 +165,8 @@ mod tests {
         assert_eq!(proposed(&found, 9), []);
     }
 
-    /// A copy of a data directory runs at another address while the original restarts. Fails if the first contact counts.
+    /// A copy of a data directory runs at another address while the original restarts. The first
+    /// contact with the copy must not count.
     #[test]
     fn an_original_that_comes_back_in_time_keeps_its_place() {
         let back = [(0, 2, "copy:1"), (9, 2, "")];

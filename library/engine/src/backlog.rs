@@ -1,7 +1,7 @@
 //! Estimates how long a new proposal would wait for the local state machine.
 //!
 //! The time per entry is measured only while the state machine is saturated. At low load, it is
-//! dominated by the fixed cost of a batch, which says nothing about how fast a burst is applied.
+//! dominated by the fixed cost of a batch, which does not predict how fast a burst is applied.
 
 use std::time::Duration;
 

@@ -1,31 +1,36 @@
-//! How much may wait, for how long, and how much log is kept.
+//! Limits for pending requests, timeouts and log retention.
 
 use std::time::Duration;
 
-/// The engine's own limits.
+/// The limits and timeouts of an engine.
 #[derive(Clone, Copy, Debug)]
 pub struct EngineConfig {
-    /// How long a proposal or a read may take, if nothing else was said.
+    /// The default timeout for proposals and reads.
     pub timeout: Duration,
-    /// A number from the system's randomness, another at each start. The numbers of proposals are made from it.
+    /// A random seed for proposal numbers. It must be different at each startup.
     pub random: u32,
-    /// How many bytes of proposals may wait until they are committed. As many bytes of questions to the leader may wait.
+    /// The maximum total size of uncommitted proposals, in bytes. The same limit applies separately
+    /// to pending leader queries.
     pub proposals_bytes_max: usize,
-    /// How many reads may be open at once.
+    /// The maximum number of pending reads.
     pub reads_count_max: usize,
-    /// How many entries a durable machine leaves in the log, for followers that lag.
+    /// The number of entries that are retained for lagging followers when the state machine is
+    /// durable.
     pub tail_entries: u64,
-    /// And how many bytes of them, if that is less.
+    /// The maximum size of those retained entries, in bytes.
     pub tail_bytes: u64,
-    /// Whether the tail is also kept before the snapshots of a state machine in memory.
+    /// Whether these entries are also retained before the snapshots of an in-memory state machine.
     pub keeps_tail_before_snapshots: bool,
-    /// How many bytes of entries are kept for a follower that is catching up, besides as many as its snapshot has.
+    /// The maximum size of the entries retained for a follower that is catching up, in bytes. The
+    /// size of the follower's snapshot is added to this limit.
     pub held_bytes_max: u64,
-    /// How many bytes of snapshots are sent a second at most, to all followers together. `None` for as many as go.
+    /// The rate limit for sending snapshots, in bytes per second across all followers, or `None`
+    /// for no limit.
     pub snapshot_rate: Option<u64>,
-    /// How often a leader has the replicas compare digests of their state machines, if these have any.
+    /// The interval at which the leader starts a comparison of state digests, if the state machine
+    /// provides them.
     pub digest_interval: Duration,
-    /// Whether somebody wants to know how long writes and answers take.
+    /// Whether to measure write latency and round-trip times.
     pub is_observed: bool,
 }
 

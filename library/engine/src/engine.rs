@@ -1,4 +1,5 @@
-//! The algorithm, joined to those who wait for its answers. This file has all that a replica does, and those beside it the details.
+//! The engine, which connects the Raft core to pending requests. This file has the main loop, and
+//! the submodules have the details.
 
 mod leader_timers;
 mod setup;
@@ -42,31 +43,34 @@ use crate::waiting::proposals::Proposals;
 use crate::waiting::questions::Questions;
 use crate::waiting::reads::Reads;
 
-/// The algorithm and those who wait for it. The module's documentation says how to run one.
+/// The sans-I/O logic of one replica: the Raft core and its pending requests. See the crate
+/// documentation for how to drive it.
 pub struct Engine<M: RawStateMachine> {
-    /// The algorithm. Its inputs are recorded, so that `little-raft play` can show them later.
+    /// The Raft core. Its inputs go to the flight recorder, so that `little-raft play` can replay
+    /// them.
     raft: RecordedRaft,
     clock: GroupClock,
     config: EngineConfig,
 
-    // The users who wait, and the deadlines of all of them.
+    // Pending requests and their deadlines.
     proposals: Proposals<M::Response>,
     reads: Reads<M>,
-    /// Calls of `Replica::ask_leader`.
+    /// Pending leader queries (`Replica::ask_leader`).
     questions: Questions,
     changes: Changes,
     transfers: Vec<TransferRequest>,
     deadlines: Deadlines,
-    /// Numbers for all but users' commands: for questions, changes of members, and the library's own entries.
+    /// Numbers for everything except user commands: leader queries, membership changes and internal
+    /// entries.
     numbers: Numbers,
 
-    /// The term and its leader at the last look.
+    /// The last observed term and leader.
     leadership: (u64, Option<ReplicaId>),
-    /// Set while this replica leads.
+    /// Set while this replica is the leader.
     leader_timers: Option<LeaderTimers>,
-    /// The last replica that refused this one, as long as there is no leader.
+    /// The last rejection by another replica. Cleared when a leader is known.
     refused: Option<Refused>,
-    /// The last index that the applier was given, and its last report.
+    /// The last index that was passed to the applier. `applied` is the applier's last report.
     applying: u64,
     applied: Applied,
     backlog: Backlog,
@@ -82,8 +86,8 @@ pub struct Engine<M: RawStateMachine> {
 }
 
 impl<M: RawStateMachine> Engine<M> {
-    /// Takes in one thing that happened. Any number of inputs may be given before the
-    /// [outputs](Self::take_outputs) are taken: what they have in common is then done once.
+    /// Processes one input. Passing several inputs before [taking the outputs](Self::take_outputs)
+    /// batches their work.
     pub fn step(&mut self, now: Now, input: EngineInput<M>) {
         let now = self.clock.tick(now);
         match input {
@@ -113,7 +117,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Does what is due at `now`; if nothing is, nothing. To be called after the inputs that came before that time.
+    /// Fires the timers that are due at `now`, if any. Call it after passing all inputs that
+    /// arrived before that time.
     pub fn wake(&mut self, now: Now) {
         if now.monotonic < self.deadline() {
             return;
@@ -131,7 +136,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.compact(now);
     }
 
-    /// When something is [due](Self::wake), on the monotonic clock; `u64::MAX` for never.
+    /// Returns the monotonic time at which [`wake`](Self::wake) should next be called, or
+    /// `u64::MAX` for never.
     pub fn deadline(&self) -> u64 {
         let deadlines = [
             self.raft.deadline(),
@@ -147,7 +153,7 @@ impl<M: RawStateMachine> Engine<M> {
         deadlines.into_iter().min().unwrap_or(u64::MAX)
     }
 
-    /// Takes out all that has to be done after the inputs so far.
+    /// Returns the work that results from the inputs so far.
     pub fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
         let now = self.clock.tick(now);
         self.notice_leader(now);
@@ -160,14 +166,14 @@ impl<M: RawStateMachine> Engine<M> {
         self.request_version_barrier(now);
         self.pass_on_outputs(now);
         self.changes.look(now, &self.raft, &mut self.outputs.ended);
-        // Last, so that a wait whose outcome has just become known ends with that.
+        // Expire last, so that a request whose outcome has just become known does not time out.
         self.expire(now);
         self.outputs.events = self.events.take(now, &self.raft, self.applied.index);
         self.outputs.record = self.raft.take_record(now);
         mem::take(&mut self.outputs)
     }
 
-    /// Passes on what the algorithm asks for, and answers those whom its answers concern.
+    /// Forwards the core's outputs, and completes the requests that they resolve.
     fn pass_on_outputs(&mut self, now: Now) {
         let raft = self.raft.outputs(now);
         self.outputs.messages.extend(raft.messages);
@@ -180,7 +186,8 @@ impl<M: RawStateMachine> Engine<M> {
         for (number, refusal) in raft.refused {
             self.proposal_refused(now, number, refusal);
         }
-        // In this order: an entry is in the log before it is committed, and a snapshot comes before the entries behind it.
+        // The order matters: an entry is written before it is applied, and a snapshot is installed
+        // before the entries that follow it.
         let was_idle = self.applying <= self.applied.index;
         if let Some(write) = raft.write {
             if let Some(last) = write.entries.last() {
@@ -212,7 +219,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.outputs.apply.extend(ready);
     }
 
-    /// Gives new entries to the log writer. Those of this replica's own proposals are among them.
+    /// Passes new entries to the log writer, and notes which of them are this replica's proposals.
     fn write(&mut self, now: Now, write: Write, acknowledgement: Option<Box<Message>>) {
         if let Some(first) = write.entries.first() {
             self.events.stages.truncate(first.position.index);
@@ -231,8 +238,8 @@ impl<M: RawStateMachine> Engine<M> {
         });
     }
 
-    /// Gives a batch to the applier. A slow batch is split where reads wait for it, so that they
-    /// are not delayed by the entries after their index.
+    /// Passes a batch to the applier. A slow batch is split at the indices of pending reads, so
+    /// that later entries do not delay them.
     fn apply_between_reads(&mut self, apply: Apply) {
         let (Some(last), Some(slice)) = (apply.last(), self.backlog.entries_per_slice()) else {
             return self.apply(apply);
@@ -254,7 +261,7 @@ impl<M: RawStateMachine> Engine<M> {
         });
     }
 
-    /// Gives committed entries to the applier, with those who wait for them.
+    /// Passes committed entries and their waiters to the applier.
     fn apply(&mut self, apply: Apply) {
         let Some(last) = apply.last() else { return };
         assert!(last > self.applying, "entry {last} is applied twice");
@@ -300,7 +307,7 @@ impl<M: RawStateMachine> Engine<M> {
         };
         self.events.look_at_message(now, &self.raft, &message);
         self.raft.step(now, Input::Message(message));
-        // Only now is it known whether the sender leads.
+        // Check this after the step, because the message may have established the sender as leader.
         let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(time) = time.filter(|_| is_leaders) {
             self.clock.follow(time);
@@ -329,7 +336,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Starts what depends on who leads, if that has changed.
+    /// Handles a change of leader or term, if there was one.
     fn notice_leader(&mut self, now: Now) {
         let (term, leader) = (self.raft.term(), self.raft.leader());
         if mem::replace(&mut self.leadership, (term, leader)) != (term, leader) {

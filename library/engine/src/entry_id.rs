@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use little_raft_core::{Entry, Position, codec_struct};
 
-/// The name of one entry: its index, term and checksum, written as `17@3:09c1f4e2`.
+/// The identifier of a log entry: its index, term and checksum, written as `17@3:09c1f4e2`.
 ///
 /// ```
 /// # use little_raft::error::EntryId;

@@ -1,4 +1,4 @@
-//! Errors, by operation. Each says what the caller can do next.
+//! Error types, grouped by operation.
 
 use std::sync::Arc;
 
@@ -19,65 +19,68 @@ mod client;
 mod propose;
 mod start;
 
-/// Follows the description of a corrupt log or snapshot that has not been repaired.
-const CORRUPTION_HINT: &str = "this replica can't be trusted with its votes and entries any more: while a \
-    majority of the others is up, it heals by itself, or else remove it from its group, move the \
-    directory aside and add it anew; otherwise keep all directories, and recover the group or \
-    restore a backup";
+/// The hint that is appended to errors about a corrupt log or snapshot that has not been repaired.
+const CORRUPTION_HINT: &str = "this replica's votes and entries can no longer be trusted: if a majority of the other \
+     members is up, self-healing repairs it, or you can remove it from the cluster, move the \
+     directory aside and add it as a new member; otherwise keep all data directories, and \
+     recover the cluster or restore a backup";
 
-/// Another replica refuses this one.
+/// A rejection of this replica by another replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// The other replica.
+    /// The replica that rejected this one.
     pub by: ReplicaId,
-    /// Its reason, with advice.
+    /// The reason for the rejection, including a hint.
     pub reason: Arc<str>,
 }
 
 impl std::fmt::Display for Refused {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "replica {} refuses this one: {}", self.by, self.reason)
+        write!(f, "replica {} rejects this replica: {}", self.by, self.reason)
     }
 }
 
-/// Why a read gave nothing. It can always be tried again.
+/// An error returned by a read. Reads are always safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// No leader confirmed it in time.
-    #[error("no leader confirmed the read in time; try again once a majority is up")]
+    /// No leader confirmed the read before the timeout.
+    #[error("no leader confirmed the read before the timeout; retry when a majority is up")]
     NoLeader,
-    /// No leader was found in time, and others refuse this replica.
+    /// No leader was found before the timeout, and another replica rejects this one.
     #[error("no leader was found in time, and {0}")]
     Refused(Refused),
-    /// The index was not applied here in time: this replica lags, or no such index exists yet.
+    /// The index was not applied locally before the timeout. Either this replica is lagging, or the
+    /// index does not exist yet.
     #[error(
-        "index {index} was not applied here in time; this replica lags, or the index is not one of this group's"
+        "timed out waiting for index {index} to be applied; this replica is lagging, or the index \
+         is not from this cluster"
     )]
     NotReached {
-        /// The index.
+        /// The index that was requested.
         index: u64,
     },
-    /// The state machine was busy all the time.
+    /// The state machine was busy until the read timed out.
     #[error(
-        "the state machine here was busy until the read's time was over; try again, or ask another replica"
+        "the read timed out because the state machine was busy; retry, or use another replica"
     )]
     MachineBusy,
     /// Too many reads or leader queries are pending on this replica. Retry with backoff.
     #[error("too many requests are pending; try again later")]
     Busy,
-    /// The question is too long.
+    /// The leader query exceeds the size limit.
     #[error(
-        "a question has at most {bytes_max} bytes, and this one {bytes}; propose a command, or ask in parts"
+        "leader query is too large (limit: {bytes_max} bytes, size: {bytes} bytes); split it, or \
+         propose a command instead"
     )]
     TooLong {
-        /// The length of the question in bytes.
+        /// The size of the query in bytes.
         bytes: usize,
-        /// The greatest length in bytes.
+        /// The maximum size in bytes.
         bytes_max: usize,
     },
     /// The replica has stopped.
-    #[error("the replica has stopped; its status says why")]
+    #[error("the replica has stopped; see its status for the reason")]
     Stopped,
     /// The replica is repairing corrupt data.
     #[error("the replica is repairing corrupt data; try again later, or use another replica")]
@@ -94,13 +97,13 @@ pub enum ReadError {
     /// A snapshot cannot be taken or stored. The log is kept.
     #[error("cannot take a snapshot: {0}")]
     Snapshot(Arc<str>),
-    /// The closure panicked. The replica goes on.
-    #[error("the closure of this read panicked")]
+    /// The read closure panicked. The replica keeps running.
+    #[error("the read closure panicked")]
     Panicked,
 }
 
 impl ReadError {
-    /// The error for a replica without a leader.
+    /// Returns the error for a replica that has no leader.
     pub(crate) fn no_leader(refused: Option<&Refused>) -> Self {
         refused.cloned().map_or(Self::NoLeader, Self::Refused)
     }
@@ -112,34 +115,35 @@ impl Abandoned for ReadError {
     }
 }
 
-/// Why leadership did not go to another replica. All but the last say that nothing was begun.
+/// An error returned by a leadership transfer. Except for [`NotTaken`](Self::NotTaken), the
+/// transfer was not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TransferError {
-    /// The replica that was asked does not lead. Ask the leader.
-    #[error("this replica does not lead; {}", whom_to_ask(*.leader))]
+    /// This replica is not the leader. Send the request to the leader instead.
+    #[error("this replica is not the leader; {}", whom_to_ask(*.leader))]
     NotLeader {
-        /// The leader, as far as this replica knows.
+        /// The current leader, if known.
         leader: Option<ReplicaId>,
     },
-    /// No other replica of its group can lead.
-    #[error("no other replica of this group can lead; add a voter, or promote one, first")]
+    /// No other replica in the cluster is eligible to become leader.
+    #[error("no other replica is eligible to become leader; add or promote a voter first")]
     NobodyElse,
-    /// It is a witness.
-    #[error("replica {id} is a witness and can't lead; name a voter that is none")]
+    /// The target is a witness.
+    #[error("replica {id} is a witness and cannot become leader; choose a voter that is a full replica")]
     Witness {
-        /// The replica.
+        /// The target of the transfer.
         id: ReplicaId,
     },
-    /// It does not vote, as far as this replica knows.
-    #[error("replica {id} is no voter of this group and can't lead; name one, or promote it first")]
+    /// The target is not a voter in this replica's current membership.
+    #[error("replica {id} is not a voter and cannot become leader; choose a voter, or promote it first")]
     NotAVoter {
-        /// The replica.
+        /// The target of the transfer.
         id: ReplicaId,
     },
-    /// No other replica was seen to lead in time, or this replica has stopped.
+    /// No new leader was observed before the timeout, or this replica has stopped.
     #[error(
-        "nobody took over in time; see whether the one meant runs and can be reached, and try again"
+        "leadership transfer timed out; check that the target is running and reachable, then retry"
     )]
     NotTaken,
 }
@@ -152,85 +156,93 @@ impl Abandoned for TransferError {
 
 fn whom_to_ask(leader: Option<ReplicaId>) -> String {
     match leader {
-        Some(id) => format!("ask replica {id}, which does"),
-        None => "nobody is known to, try again after an election".into(),
+        Some(id) => format!("send the request to replica {id}"),
+        None => "no leader is known, retry after an election".into(),
     }
 }
 
-/// Why a group's members were not changed, or not as asked. All are definite, and nothing was changed and nothing will be,
-/// but for the last three: [`NotCaughtUp`](Self::NotCaughtUp), [`Undone`](Self::Undone) and [`Unknown`](Self::Unknown).
+/// An error returned by a membership change.
+///
+/// Except for [`NotCaughtUp`](Self::NotCaughtUp), [`Undone`](Self::Undone) and
+/// [`Unknown`](Self::Unknown), the change has not taken effect and never will.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum MembersError {
-    /// It names no change.
-    #[error("the change is empty; say what is to change")]
+    /// The request contains no changes.
+    #[error("the membership change is empty; specify at least one change")]
     Empty,
-    /// A member was to join as replica 0.
+    /// A new member has the invalid id 0.
     #[error(
-        "0 is no replica's id; nothing was changed, give a new one an id above it that was never used"
+        "0 is not a valid replica id; nothing was changed, use a positive id that has never been \
+         used"
     )]
     ZeroId,
-    /// The built-in cluster can't reach a member at this address.
-    #[error("{address:?} is no address of the form host:port; nothing was changed")]
+    /// The address is not valid for the built-in transport.
+    #[error("invalid address {address:?}, expected host:port; nothing was changed")]
     BadAddress {
-        /// The address.
+        /// The invalid address.
         address: String,
     },
-    /// No leader was found in time.
-    #[error("no leader was found in time; nothing was changed, try again once a majority is up")]
+    /// No leader was found before the timeout.
+    #[error("no leader was found in time; nothing was changed, retry when a majority is up")]
     NoLeader,
-    /// Too much is waiting.
-    #[error("too much is waiting to be committed; nothing was changed, try again later")]
+    /// Too many proposals are pending.
+    #[error("too many proposals are pending; nothing was changed, try again later")]
     Busy,
     /// The leader's disk is full.
-    #[error("the leader's disk is full; nothing was changed, make room on it")]
+    #[error("the leader's disk is full; nothing was changed, free up disk space on the leader")]
     DiskFull,
-    /// Another change was under way all the time.
+    /// Another membership change was in progress until the timeout.
     #[error(
-        "another change of members is still under way; nothing was changed, try again after it"
+        "another membership change is still in progress; nothing was changed, retry when it has \
+         finished"
     )]
     UnderWay,
-    /// The membership has another version than was expected.
+    /// The membership version differs from the expected one.
     #[error(
-        "the membership is at version {found}, not at {expected}; nothing was changed, look at it again"
+        "the membership is at version {found}, expected {expected}; nothing was changed, read the \
+         membership again"
     )]
     OtherVersion {
         /// The version that was expected.
         expected: u64,
-        /// The version that it had when the leader was asked.
+        /// The version at the time the leader received the request.
         found: u64,
     },
-    /// It can't be changed like that.
+    /// The leader rejected the change.
     #[error("{}; nothing was changed", describe(.0))]
     Refused(ChangeError),
     /// The replica has stopped.
-    #[error("the replica has stopped; nothing was changed, its status says why")]
+    #[error("the replica has stopped; nothing was changed, see its status for the reason")]
     Stopped,
     /// The replica is repairing corrupt data.
     #[error("the replica is repairing corrupt data; nothing was changed, try another replica")]
     Repairing,
-    /// It was changed, but these have not caught up in time: they become voters once they have. Whoever they are to
-    /// replace votes until then.
+    /// The new members were added, but did not catch up before the timeout. They become voters once
+    /// they have caught up. Until then, any members that they replace keep voting.
     #[error(
-        "{} joined, but did not catch up in time ({}): it votes once it has; remove it if it never will",
+        "{} joined, but did not catch up in time ({}); it becomes a voter once it has caught up, \
+         remove it if it cannot",
         list(.members),
         describe(.why)
     )]
     NotCaughtUp {
         /// The new members.
         members: Vec<ReplicaId>,
-        /// The leader's reason.
+        /// The leader's reason for not promoting them.
         why: ChangeError,
     },
-    /// These joined to vote, and another change removed or demoted them before they did.
-    #[error("{} joined, and another change took that back before it voted; look at the members", list(.members))]
+    /// The new members were added, but another change removed or demoted them before they became
+    /// voters.
+    #[error("{} joined, but was removed or demoted by another change before becoming a voter; \
+         check the membership", list(.members))]
     Undone {
         /// The new members.
         members: Vec<ReplicaId>,
     },
-    /// Its time was over, the replica stopped, or a snapshot took the place of what would tell: it may
-    /// have been changed, or may yet be.
-    #[error("the outcome is unknown: look at the members before you try again")]
+    /// The change may have taken effect, or may still do so. The request timed out, the replica
+    /// stopped, or a snapshot replaced the entries that show the outcome.
+    #[error("the outcome is unknown: check the membership before you retry")]
     Unknown,
 }
 
@@ -242,43 +254,51 @@ impl Abandoned for MembersError {
 
 fn describe(error: &ChangeError) -> String {
     match error {
-        ChangeError::UnderWay => "another change of members is under way".into(),
-        ChangeError::Unknown(id) => format!("replica {id} is no member; name one that is"),
+        ChangeError::UnderWay => "another membership change is in progress".into(),
+        ChangeError::Unknown(id) => format!("replica {id} is not a member"),
         ChangeError::Known(id) => {
-            format!("replica {id} is a member already; give a new one an id that was never used")
+            format!("replica {id} is already a member; a new member needs an id that has never \
+                 been used")
         }
         ChangeError::AddressInUse(address, by) => {
-            format!("{address} is the address of replica {by}; every member needs its own")
+            format!("{address} is the address of replica {by}; each member needs a unique address")
         }
         ChangeError::NoQuorum(absent) => {
             let absent = list(absent);
-            format!("there is no majority without {absent}, out of contact now; bring it back, or remove it first")
+            format!("there would be no quorum without {absent} (currently unreachable); bring it \
+                 back, or remove it first")
         }
         ChangeError::NobodyToLead => {
-            "too few full replicas would have all entries, since witnesses drop them; wait until another has caught up"
+            "too few full replicas would have all entries, because witnesses discard them; wait \
+             until another full replica has caught up"
                 .into()
         }
         ChangeError::NoVoters => {
-            "nobody would be left to vote and lead; keep a voter that is no witness, or add one first"
+            "no voter would remain eligible to become leader; keep a voter that is not a witness, \
+             or add one first"
                 .into()
         }
         ChangeError::Lags(id, Some(entries)) => {
-            format!("replica {id} lacks {entries} entries, and can vote once it has caught up")
+            format!("replica {id} is {entries} entries behind, and can vote once it has caught up")
         }
         ChangeError::Lags(id, None) => {
-            format!("replica {id} is out of contact; see that it runs and is reached at its address")
+            format!("replica {id} is unreachable; check that it is running and that its address \
+                 is correct")
         }
         ChangeError::Witness(id) => {
-            format!("replica {id} is a witness and can't lead; give a priority to a full replica")
+            format!("replica {id} is a witness and cannot become leader; only full replicas can \
+                 have a priority")
         }
         ChangeError::StillAnswers(id) => {
-            format!("replica {id} was not silent for ten election timeouts; a second one may run under its id")
+            format!("replica {id} has responded within the last ten election timeouts; another \
+                 process may be running with the same id")
         }
         ChangeError::NewerLog(id) => {
-            format!("replica {id} has newer entries than the leader, and may have the only copy; keep its directory")
+            format!("replica {id} has newer entries than the leader, and may have the only copy; \
+                 keep its data directory")
         }
         ChangeError::Timing(timing) => ConfigError::Timing(*timing).to_string(),
-        _ => "the changes can't be read: they come from another version".into(),
+        _ => "cannot decode the membership change, which was sent by a different version".into(),
     }
 }
 
@@ -287,23 +307,24 @@ fn list(ids: &[ReplicaId]) -> String {
     named.collect::<Vec<_>>().join(", ")
 }
 
-/// An error of a [`Storage`](crate::storage::Storage).
+/// An error returned by a [`Storage`](crate::storage::Storage).
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum StorageError {
-    /// There is no room. Nothing was written; trying again may succeed.
-    #[error("no space is left: {0}")]
+    /// The disk is full. Nothing was written, and a retry may succeed.
+    #[error("no space left: {0}")]
     NoSpace(Arc<str>),
-    /// The entries are no longer in the log: a snapshot stands for them.
+    /// The entries have been compacted into a snapshot.
     #[error("{0}")]
     Compacted(Arc<str>),
-    /// The storage has lost or altered what was written to it.
+    /// Stored data is missing or corrupt.
     #[error("{0}")]
     Damaged(Arc<str>),
-    /// The data was bootstrapped by other members than those given.
+    /// The stored data was bootstrapped with different initial members.
     #[error("{0}")]
     OtherInitialMembers(Arc<str>),
-    /// Anything else. Nothing more can be trusted to reach the disk: the replica stops (rule 2).
+    /// Any other failure. The replica stops, because later writes can no longer be trusted to reach
+    /// the disk.
     #[error("{0}")]
     Fatal(Arc<str>),
 }
@@ -319,46 +340,50 @@ impl From<std::io::Error> for StorageError {
 }
 
 impl StorageError {
-    /// A fatal error that says what happened, to what, and what to do.
+    /// Creates a [`Fatal`](Self::Fatal) error. `text` should name the operation, the file and a
+    /// remedy.
     pub fn fatal(text: impl ToString) -> Self {
         Self::Fatal(text.to_string().into())
     }
 
-    /// No room, and where.
+    /// Creates a [`NoSpace`](Self::NoSpace) error. `text` should name the location that is full.
     pub fn no_space(text: impl ToString) -> Self {
         Self::NoSpace(text.to_string().into())
     }
 }
 
-/// Why a replica no longer runs.
+/// The reason why a replica stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum StopReason {
-    /// `Replica::stop` was called, or the last handle dropped.
-    #[error("it was asked to stop")]
+    /// `Replica::stop` was called, or the last handle was dropped.
+    #[error("shutdown was requested")]
     Requested,
-    /// It is no longer a member of its group.
-    #[error("it was told that it was removed from its group; if it wasn't, start it again")]
+    /// The replica was removed from the cluster.
+    #[error("this replica was removed from the cluster; if it is still a member, restart it")]
     Removed,
-    /// It has joined a group that has it for a witness, and was started with a state machine, or the other way round.
+    /// The replica is a witness in the membership but was started with a state machine, or vice
+    /// versa.
     #[error(
-        "its group has it for a witness and it was started with a state machine, or the other way round: \
-         remove it from the group, move its data directory aside, and add it anew as what it is to be"
+        "this replica is a witness in the membership but was started with a state machine, or \
+         vice versa; remove it from the cluster, move its data directory aside, and add it again \
+         with the intended role"
     )]
     RoleMismatch,
-    /// The leader lacks entries that are committed here. The replica keeps its log and refuses to
-    /// start again, because it may have the last copy.
+    /// The leader is missing entries that this replica has committed. The replica keeps its log and
+    /// refuses to start again, because it may have the last copy.
     #[error(
-        "the other replicas have lost entries that were committed: they have another one at {at}. Most likely one of them was \
-         restored from an older copy of its data directory. This replica may have the only complete copy of the data: keep its \
-         directory, stop the others, and recover the group from it"
+        "the other replicas have lost committed entries: their log differs at {at}, most likely \
+         because one of them was restored from an older copy of its data directory; this replica \
+         may have the only complete copy of the data, so keep its directory, stop the others, and \
+         recover the cluster from it"
     )]
     GroupLostEntries {
         /// The position at which the leader's log differs.
         at: Position,
     },
-    /// Its log or a snapshot could not be written or read.
-    #[error("its storage failed: {0}")]
+    /// Reading or writing the log or a snapshot failed.
+    #[error("storage failed: {0}")]
     Storage(Arc<str>),
     /// The log is corrupt, and was not repaired.
     #[error("{0}; {CORRUPTION_HINT}")]
@@ -367,10 +392,10 @@ pub enum StopReason {
     #[error("{0}; {CORRUPTION_HINT}")]
     DamagedSnapshot(Arc<str>),
     /// The state machine reported that its state is corrupt, and it was not repaired.
-    #[error("its state is corrupt: {0}")]
+    #[error("the state is corrupt: {0}")]
     DamagedState(Arc<str>),
     /// The replica moved its corrupt data aside, but then failed to start.
-    #[error("it failed to restart after a repair: {error}")]
+    #[error("restart after a repair failed: {error}")]
     RestartFailed {
         /// The message of the [`StartError`].
         error: Arc<str>,
@@ -378,7 +403,7 @@ pub enum StopReason {
         is_corrupt: bool,
     },
     /// The state machine reported an error.
-    #[error("its state machine failed: {0}")]
+    #[error("the state machine failed: {0}")]
     Machine(Arc<str>),
     /// The cluster version is higher than this binary supports. The replica has applied nothing
     /// under that version, and continues when it is restarted with a newer binary.
@@ -392,41 +417,43 @@ pub enum StopReason {
         /// The version that is in effect.
         cluster_version: u32,
     },
-    /// Its state machine is not what a majority's is.
+    /// The replica's state has diverged from that of the majority.
     #[error(
-        "at index {index} its state was not the same as that of a majority: members were restored from copies of different \
-         moments, the state machine is not deterministic, its snapshot leaves something out, replicas run different versions of \
-         it, or memory is damaged; this replica may hold entries that no other has, so save its data directory first; \
-         then remove it and add a new one"
+        "the state diverged from the majority at index {index}; possible causes: members restored \
+         from different points in time, a non-deterministic state machine, an incomplete \
+         snapshot, different state machine versions, or faulty memory; this replica may hold \
+         entries that no other has, so save its data directory first, then remove it and add a \
+         new one"
     )]
     Diverged {
         /// The index at which the states were compared.
         index: u64,
     },
-    /// Its state machine panicked at a command. Start a corrected program, or skip the entry.
-    #[error("its state machine panicked at entry {entry}: {text}")]
+    /// The state machine panicked while applying a command. Restart with a fixed binary, or skip
+    /// the entry.
+    #[error("the state machine panicked at entry {entry}: {text}")]
     Command {
-        /// The entry with the command.
+        /// The entry that contains the command.
         entry: EntryId,
-        /// The text of the panic.
+        /// The panic message.
         text: Arc<str>,
     },
-    /// It has applied an entry that its group skips.
+    /// The replica has applied an entry that the cluster has skipped.
     #[error(
-        "it has applied entry {entry}, which its group has skipped, so its state is not that of the others; remove it and add \
-         a new one"
+        "this replica applied entry {entry}, which the cluster has skipped, so its state has \
+         diverged; remove it and add a new one"
     )]
     NotSkipped {
-        /// The entry.
+        /// The skipped entry.
         entry: EntryId,
     },
-    /// Something panicked.
-    #[error("a panic: {0}")]
+    /// One of the replica's threads panicked.
+    #[error("panicked: {0}")]
     Panic(Arc<str>),
 }
 
 impl StopReason {
-    /// Whether it stopped because something broke, rather than because it was asked to or removed.
+    /// Returns `true` unless the replica was stopped on request or removed from the cluster.
     pub fn is_failure(&self) -> bool {
         !matches!(self, Self::Requested | Self::Removed)
     }
@@ -434,7 +461,7 @@ impl StopReason {
 
 impl Abandoned for StopReason {
     fn abandoned() -> Self {
-        Self::Panic("while it stopped".into())
+        Self::Panic("during shutdown".into())
     }
 }
 

@@ -1,4 +1,4 @@
-//! The events of a replica, for its observer and its log.
+//! Events that a replica logs and reports to its observer.
 
 mod text;
 
@@ -13,25 +13,26 @@ use crate::error::StopReason;
 
 pub(crate) use text::explain;
 
-/// Something that a replica did or noticed, with its cause. `Builder::observer` gets all of them.
+/// An event on a replica, including its cause. `Builder::observer` receives every event.
 ///
-/// Written as text, an event is the line that the log has for it.
+/// The `Display` implementation produces the event's log message.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// The algorithm's news: why an election began, why a vote was refused, why a leader stepped down, who leads. A fault
-    /// of another replica is told once, though the algorithm finds it in every message.
+    /// An event from the Raft core, such as an election, a rejected vote or a leader change. A
+    /// fault of another replica is reported once, even if it affects every message from that
+    /// replica.
     Raft(RaftEvent),
-    /// These are the group's members now.
+    /// The membership has changed.
     Members(Membership),
     /// A snapshot of the state at this position was saved.
     SnapshotTaken(Position),
-    /// This replica has installed a snapshot that was sent from here.
+    /// A snapshot was sent to the given replica, which has installed it.
     SnapshotSent(ReplicaId),
-    /// A whole snapshot has arrived from this replica. It is of the state at this position.
+    /// A complete snapshot at the given position was received from the given replica.
     SnapshotReceived(ReplicaId, Position),
-    /// The log can't grow: the disk is full, or the process has too many open files. Nothing is proposed meanwhile.
-    /// Also reported while applying is paused.
+    /// The log cannot grow, because the disk is full or the process has too many open files.
+    /// Nothing is proposed until it can grow again. Also reported while applying is paused.
     DiskFull,
     /// The log can grow again.
     DiskFree,
@@ -45,55 +46,60 @@ pub enum Event {
         /// The voter that is to take over.
         successor: ReplicaId,
     },
-    /// This replica has begun to heal, or is whole again if the repair has ended.
+    /// A repair of this replica has started, or has finished if [`Repair::ended`] is set.
     Healing(Repair),
-    /// Something failed that the replica tries again, or can do without. The text says what, and why.
+    /// An operation failed that the replica will retry or does not depend on. The text describes
+    /// the failure.
     Warning(String),
-    /// A batch of writes has passed this stage, and spent this time in it.
+    /// A batch of writes has completed a stage, and spent the given time in it.
     Stage(Stage, Duration),
-    /// To write to the log and to flush it has taken this time.
+    /// The latency of one write to the log, including the fsync.
     Flushed(Duration),
-    /// This follower has answered this leader after this time: the shortest of a second.
+    /// The round-trip time from this leader to the given follower, as the minimum over one second.
     RoundTrip(ReplicaId, Duration),
-    /// This number of bytes is about to leave for this replica. They are lost if it can't be reached.
+    /// The given number of bytes is about to be sent to the given replica. They are dropped if it
+    /// is unreachable.
     Sent(ReplicaId, usize),
-    /// This number of bytes has come from this replica.
+    /// The given number of bytes was received from the given replica.
     Received(ReplicaId, usize),
-    /// Messages to this replica may have been lost. This comes again as long as it can't be reached.
+    /// Messages to the given replica may have been lost. The event repeats for as long as that
+    /// replica is unreachable.
     Unreachable(ReplicaId),
-    /// The replica stops.
+    /// The replica is stopping.
     Stopped(StopReason),
 }
 
-/// A part of the time that a write takes. The parts follow each other.
+/// One of the consecutive stages that make up the latency of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Stage {
-    /// From the call of `propose` until the algorithm has taken it in. That includes the wait for a leader.
+    /// From the call to `propose` until the Raft core accepts the proposal, including any wait for
+    /// a leader.
     Queued,
-    /// Until it is written to this replica's log and flushed.
+    /// Until the entry is written and synced to this replica's log.
     Flushed,
-    /// Until a quorum has it durably. Only a leader tells this.
+    /// Until the entry is durable on a quorum. Only the leader reports this stage.
     Committed,
-    /// Until this replica's state machine has applied it.
+    /// Until this replica's state machine has applied the entry.
     Applied,
 }
 
-/// One repair of a member.
+/// One self-healing run on a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Repair {
-    /// The damage or the loss.
+    /// A description of the corruption or data loss.
     pub cause: String,
-    /// When it was found.
+    /// The time at which the problem was detected.
     pub began: SystemTime,
-    /// When the member was whole again. `None` until then.
+    /// The time at which the repair finished, or `None` while it is in progress.
     pub ended: Option<SystemTime>,
-    /// The folder to which the old data was moved. It is removed at the end, unless the state had differed.
+    /// The directory to which the old data was moved. It is deleted after the repair, unless the
+    /// state had diverged.
     pub old_data: Option<PathBuf>,
 }
 
 impl Repair {
-    /// Describes a repair that has not ended.
+    /// Creates a repair that is still in progress.
     #[doc(hidden)]
     pub fn new(cause: String, began: SystemTime) -> Self {
         Self {
@@ -105,10 +111,10 @@ impl Repair {
     }
 }
 
-/// The function that a user gave to hear the events.
+/// A user-supplied callback that receives events.
 pub type Listener = Arc<dyn Fn(&Event) + Send + Sync>;
 
-/// Takes a replica's events to its log and to its listener. The threads of a replica share it.
+/// Logs a replica's events and passes them to its listener. It is shared by the replica's threads.
 #[derive(Clone)]
 pub struct Observer {
     id: ReplicaId,
@@ -121,7 +127,7 @@ impl Observer {
         Self { id, listener }
     }
 
-    /// Whether anybody hears what is not in the log.
+    /// Returns `true` if a listener is installed.
     pub fn has_listener(&self) -> bool {
         self.listener.is_some()
     }
@@ -134,7 +140,7 @@ impl Observer {
         }
     }
 
-    /// Warns of something that failed and is no reason to stop.
+    /// Reports a failure that does not stop the replica.
     pub fn warn(&self, text: String) {
         self.tell(&Event::Warning(text));
     }
@@ -142,14 +148,14 @@ impl Observer {
     fn log(&self, event: &Event) {
         let id = self.id;
         match event {
-            // These happen all the time.
+            // Too frequent to log.
             Event::Stage(..) | Event::Flushed(_) | Event::RoundTrip(..) => {}
             Event::Sent(..) | Event::Received(..) | Event::Unreachable(_) => {}
-            // The reason to stop follows, and says more.
+            // Followed by a `Stopped` event, which has more detail.
             Event::Raft(
                 RaftEvent::Removed | RaftEvent::Diverged(_) | RaftEvent::WitnessMismatch,
             ) => {}
-            // A replica that is cut off campaigns again and again, and the others refuse it each time.
+            // A partitioned replica campaigns repeatedly, and the others reject it every time.
             Event::Raft(
                 RaftEvent::VoteRefused(..)
                 | RaftEvent::Campaigns(Campaign::Silence(None, _))

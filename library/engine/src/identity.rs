@@ -1,12 +1,12 @@
-//! Names that must not be given twice: of clusters and of data directories.
+//! Cluster ids and address normalization.
 
 use std::net::SocketAddr;
 
 use bytes::BytesMut;
 use little_raft_core::{Codec, Identity, Member};
 
-/// The cluster's identity: a hash of its token and its initial members, the same on every replica. Their addresses count by
-/// what they mean, not by how they are spelled.
+/// Returns the cluster id, a hash of the token and the initial members. Addresses are normalized
+/// first, so that every replica computes the same id.
 pub fn cluster_id(token: &str, initial_members: &[Member]) -> u64 {
     hash(token, &as_meant(initial_members))
 }
@@ -19,7 +19,7 @@ pub fn is_bootstrapped_by(recorded: &Identity, token: &str, initial_members: &[M
     is_of_token && as_meant(known) == as_meant(initial_members)
 }
 
-/// The same members with one spelling for each address.
+/// Returns the members sorted by id, with normalized addresses.
 fn as_meant(members: &[Member]) -> Vec<Member> {
     let mut members = members.to_vec();
     members.sort_by_key(|member| member.id);
@@ -29,7 +29,7 @@ fn as_meant(members: &[Member]) -> Vec<Member> {
     members
 }
 
-/// One spelling for all those of a `host:port`. Other addresses stay as they are.
+/// Returns the canonical form of a `host:port` address. Other addresses are returned unchanged.
 pub fn meaning(address: &str) -> String {
     if let Ok(literal) = address.parse::<SocketAddr>() {
         return literal.to_string();
@@ -61,7 +61,8 @@ fn hash(token: &str, initial_members: &[Member]) -> u64 {
             true.encode(&mut bytes);
         }
     }
-    // FNV-1a: simple, stable, and spread enough for a name that only guards against mix-ups.
+    // FNV-1a is simple and stable, and sufficient for an id that only guards against
+    // misconfiguration.
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })

@@ -17,51 +17,53 @@ use crate::waiting::changes::ChangeRequest;
 use crate::waiting::reads::ReadTask;
 use crate::waiting::submission::Submission;
 
-/// One thing that happened to a replica.
+/// An input to the engine.
 pub enum EngineInput<M: RawStateMachine> {
-    /// A user proposes.
+    /// A proposal.
     Propose(Submission<M::Response>),
-    /// A user reads.
+    /// A linearizable read.
     Read(Box<dyn ReadTask<M>>),
-    /// A user asks the leader's state machine.
+    /// A query for the leader's state machine.
     Ask(Bytes, Answer<Bytes, ReadError>),
-    /// A user reads once this index is applied.
+    /// A read that runs once the given index is applied.
     ReadAtLeast(u64, Box<dyn ReadTask<M>>),
-    /// A user changes the members.
+    /// A membership change.
     ChangeMembers(Box<ChangeRequest>),
-    /// A user transfers leadership.
+    /// A leadership transfer.
     TransferLeadership(TransferRequest),
-    /// The applier has done a piece of work.
+    /// A progress report from the applier.
     Applied(Applied),
     /// The applier has changed the cluster version or the progress of an upgrade.
     Versions(Versions),
-    /// A snapshot was saved, or could not be.
+    /// The result of saving a snapshot.
     SnapshotSaved(Result<Base, Arc<str>>),
-    /// A piece of a received snapshot was stored, or could not be.
+    /// The result of storing a received snapshot chunk.
     PieceStored(StoredPiece),
-    /// Something was read of a snapshot for this follower.
+    /// The result of reading from a snapshot that is being sent to the given follower.
     Reading(ReplicaId, Reading),
-    /// A replica was reached at this address; or this is where others reach this one.
+    /// The address at which a replica was reached. For the local replica, the address at which
+    /// peers reach it.
     Found(ReplicaId, String),
-    /// Another replica refuses this one.
+    /// Another replica has rejected this one.
     Refused(Refused),
-    /// This replica has something to say about an entry that is to be skipped.
+    /// A command about skipping an entry, which this replica proposes.
     Skip(SkipCommand),
-    /// Anything that concerns the algorithm alone: a message, a flush, entries for a follower.
+    /// An input that only concerns the Raft core, such as a message, a completed sync or entries
+    /// for a follower.
     Raft(Input),
 }
 
 impl<M: RawStateMachine> EngineInput<M> {
-    /// A message that arrived.
+    /// Creates the input for a received message.
     pub fn message(message: Box<Message>) -> Self {
         Self::Raft(Input::Message(message))
     }
 }
 
-/// A user's request that another replica leads.
+/// A request to transfer leadership.
 pub struct TransferRequest {
-    /// The next leader; if none is named, the voter whose log is furthest.
+    /// The target, or `None` for the voter with the most up-to-date log.
     pub to: Option<ReplicaId>,
-    /// Is answered with the next leader.
+    /// Receives the id of the new leader.
     pub answer: Answer<ReplicaId, TransferError>,
 }

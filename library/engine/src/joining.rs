@@ -1,4 +1,4 @@
-//! A new replica that asks a member to accept it into the group.
+//! Validation of a new replica's request to join the cluster.
 
 use std::time::Duration;
 
@@ -7,28 +7,30 @@ use little_raft_core::{ChangeError, Member};
 use crate::error::MembersError;
 use crate::identity::meaning;
 
-/// How long the group may take to accept a replica. The replica waits a little longer for the answer.
+/// The timeout for adding a joining replica. The replica itself waits slightly longer for the
+/// response.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether the group has refused a newcomer only because it has a member with this id. An operator may have added that one
-/// for this very replica.
+/// Returns whether a join was rejected only because the id is already in the membership. An
+/// operator may have added that member in advance for the joining replica.
 pub fn may_be_expected(refused: &MembersError) -> bool {
     matches!(refused, MembersError::Refused(ChangeError::Known(_)))
 }
 
-/// Checks whether a newcomer may take the place of a member with its id. Returns `None` if `members` has none, because it is
-/// not the newest membership.
+/// Checks whether a joining replica may take the place of the member with the same id. Returns
+/// `None` if `members` is out of date and has no such member.
 ///
-/// Rule 13: no data directory may belong to that member yet, because the newcomer's directory is empty. A newcomer at the member's own
-/// address has lost its directory, and counts once the leader has renewed it.
+/// The joining replica has an empty data directory, and a wiped disk is a new identity, so the
+/// member must not be bound to a directory yet. The exception is a replica at the member's own
+/// address: it has lost its directory, and counts once the leader has re-admitted it.
 pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<(), String>> {
     let id = newcomer.id;
     let member = members.iter().find(|member| member.id == id)?;
     let is_elsewhere = meaning(&member.address) != meaning(&newcomer.address);
     Some(if member.directory_id.is_some() && is_elsewhere {
         Err(format!(
-            "id {id} belongs to a member with another data directory; take an id that no member has had, or remove that \
-             member first"
+            "id {id} belongs to a member with another data directory; use an id that has never \
+             been used, or remove that member first"
         ))
     } else if member.witness != newcomer.witness {
         let kind = match member.witness {

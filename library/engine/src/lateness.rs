@@ -1,4 +1,4 @@
-//! Keeps a late driver from starting a needless election.
+//! Prevents needless elections after the driver thread was delayed.
 
 use std::collections::VecDeque;
 
@@ -8,8 +8,9 @@ use crate::engine::Engine;
 use crate::inputs::EngineInput;
 use crate::raw::RawStateMachine;
 
-/// Steps the engine with all inputs, then with the deadlines that are due. In this order: a process that was paused finds its
-/// leader's heartbeats among the inputs, and must not start an election.
+/// Passes all inputs to the engine, and then fires the due timers. The order matters: after a
+/// pause, the leader's heartbeats are among the inputs and must be processed before the election
+/// timer.
 pub fn step_all<M: RawStateMachine>(
     engine: &mut Engine<M>,
     lateness: &mut Lateness,
@@ -24,18 +25,19 @@ pub fn step_all<M: RawStateMachine>(
     }
 }
 
-/// Whether the raft thread itself came too late, because the process was paused or the machine was busy.
+/// Detects that the Raft thread was delayed, for example because the process was paused or the host
+/// was overloaded.
 ///
-/// The leader's heartbeats of that time may still lie in a socket, and not in the inbox. So a follower that comes late by more
-/// than a heartbeat waits one heartbeat longer before it starts an election, once.
+/// The leader's heartbeats may then still be in a socket buffer. A follower that is late by more
+/// than a heartbeat interval therefore postpones its election by one heartbeat interval, once.
 #[derive(Default)]
 pub struct Lateness {
-    /// No deadline is due before this time on the monotonic clock.
+    /// The monotonic time until which timers are postponed.
     pub excused_until: u64,
 }
 
 impl Lateness {
-    /// Whether what is due at `now` must wait a little longer.
+    /// Returns whether the timers that are due at `now` must be postponed.
     fn is_excused(&mut self, now: Now, raft: &Raft) -> bool {
         let heartbeat = raft.config().timing.heartbeat.as_nanos() as u64;
         let is_late = raft.deadline() < now.monotonic.saturating_sub(heartbeat);
@@ -77,7 +79,7 @@ mod tests {
         assert_eq!(engine.raft().leader(), Some(ReplicaId(2)));
         let mut sent = engine.take_outputs(due).messages.into_iter();
         let asks = sent.any(|message| matches!(message.body, Body::RequestVote(_)));
-        assert!(!asks, "it asks for votes though it has a leader");
+        assert!(!asks, "a follower with a leader should not request votes");
     }
 
     #[test]
@@ -90,9 +92,9 @@ mod tests {
         };
         let late = after(deadline, heartbeat + Duration::from_nanos(1));
         step_all(&mut engine, &mut lateness, late, VecDeque::new());
-        assert_eq!(engine.raft().state(), State::Follower, "it is excused");
+        assert_eq!(engine.raft().state(), State::Follower, "the election should be postponed");
         let then = after(late, heartbeat);
         step_all(&mut engine, &mut lateness, then, VecDeque::new());
-        assert_eq!(engine.raft().state(), State::PreCandidate, "but once only");
+        assert_eq!(engine.raft().state(), State::PreCandidate, "the election should be postponed only once");
     }
 }

@@ -9,9 +9,9 @@
 //! [`LogWriter`], an [`Applier`] and [`Files`], returns their results as further inputs, and calls
 //! [`Engine::wake`] at [`Engine::deadline`].
 //!
-//! To read the source, start with `engine.rs`. `waiting` tracks pending requests, `machine` applies
-//! entries, `snapshots` transfers snapshots, `starting` recovers at startup, and `observed`
-//! produces events.
+//! To read the source, start with `engine.rs`. `requests` tracks pending requests, `machine`
+//! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state, and
+//! `telemetry` produces events.
 
 pub mod context;
 pub mod encoding;
@@ -91,10 +91,10 @@ pub use crate::pending::{Abandoned, Answer, Wait};
 /// released and the engine can measure the apply rate.
 pub const APPLY_SLICE: Duration = Duration::from_millis(100);
 
-/// How long a refused proposal waits before it is sent to the same leader again.
+/// The backoff before a rejected proposal is resent to the same leader.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Returns the time so long after `now`, on the monotonic clock.
+/// Returns the monotonic time `duration` after `now`.
 fn after(now: Now, duration: Duration) -> u64 {
     let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
     now.monotonic.saturating_add(nanos)

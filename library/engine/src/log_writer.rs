@@ -1,23 +1,24 @@
-//! Group commit: all writes that have queued up become durable with one append.
+//! Group commit: persists all queued writes with a single append.
 
 use little_raft_core::{Input, Message, Write};
 
 use crate::error::StorageError;
 use crate::storage::Storage;
 
-/// A write, and the reply to the leader that may leave once it is durable (rule 1).
+/// A write, and the acknowledgement that may be sent to the leader once the write is durable.
 #[derive(Debug)]
 pub struct LogWork {
     /// The write.
     pub write: Write,
-    /// The reply. Only a follower has one.
+    /// The acknowledgement. Only followers have one.
     pub acknowledgement: Option<Box<Message>>,
 }
 
-/// Owns the storage's appending end.
+/// Appends writes to the storage.
 pub struct LogWriter {
     storage: Box<dyn Storage>,
-    /// The writes that are not durable yet, in order, and the newest reply to them. The earlier ones may be lost, like any message.
+    /// The writes that are not durable yet, in order. Only their latest acknowledgement is kept,
+    /// because Raft tolerates lost messages.
     unwritten: Vec<Write>,
     acknowledgement: Option<Box<Message>>,
     low: bool,
@@ -26,20 +27,23 @@ pub struct LogWriter {
 /// The result of an append.
 #[derive(Debug, Default)]
 pub struct LogOutcome {
-    /// The last write that is durable now.
+    /// The number of the last durable write.
     pub flushed: Option<u64>,
-    /// Send this at once. The leader waits for it, and the algorithm need not see the flush first.
+    /// The acknowledgement to send immediately, without waiting for the Raft core to process the
+    /// sync.
     pub acknowledgement: Option<Box<Message>>,
-    /// Whether there is room, if that has changed.
+    /// Whether disk space is available, if that has changed.
     pub has_disk_space: Option<bool>,
-    /// Whether to run again after a while, also with nothing new: the storage is full, or nearly so.
+    /// Whether the storage is full or nearly full, so that the writer should run again later even
+    /// without new writes.
     pub retry: bool,
 }
 
 impl LogOutcome {
-    /// Gives the algorithm its inputs.
+    /// Passes the outcome to the Raft core as inputs.
     pub fn tell(&self, mut step: impl FnMut(Input)) {
-        // The room is told first: if this write has filled the disk, a proposal after its answer is refused.
+        // Report disk space first, so that if this write filled the disk, any proposal made after
+        // its response is rejected.
         if let Some(has_disk_space) = self.has_disk_space {
             step(Input::HasDiskSpace(has_disk_space));
         }
@@ -50,7 +54,7 @@ impl LogOutcome {
 }
 
 impl LogWriter {
-    /// The writer of an opened storage.
+    /// Creates a writer for a storage that has been opened.
     pub fn new(storage: Box<dyn Storage>) -> Self {
         Self {
             storage,
@@ -60,11 +64,13 @@ impl LogWriter {
         }
     }
 
-    /// Makes the writes durable, after what is still unwritten. Reports exactly what was in this append.
+    /// Persists the writes, after any that are left from an earlier call. The outcome covers only
+    /// this append.
     ///
     /// # Errors
-    /// If a write or a flush failed. The replica must stop then (rule 2), and the writer must not be used again. A full
-    /// storage is no error: nothing was written, and it is tried again.
+    ///
+    /// Fails if a write or fsync failed. The replica must then stop, and the writer must not be
+    /// used again. A full disk is not an error: nothing is written, and the next call retries.
     pub fn run(
         &mut self,
         works: impl IntoIterator<Item = LogWork>,
@@ -84,10 +90,11 @@ impl LogWriter {
         }
     }
 
-    /// Runs the storage's periodic work.
+    /// Runs the storage's periodic maintenance.
     ///
     /// # Errors
-    /// As [`run`](Self::run).
+    ///
+    /// See [`run`](Self::run).
     pub fn maintain(&mut self) -> Result<(), StorageError> {
         self.storage.maintain()
     }
@@ -113,7 +120,7 @@ mod tests {
     use super::*;
     use crate::storage::{Identity, LogReader, Opened, SnapshotFiles, Space};
 
-    /// A disk with room or without.
+    /// A storage that can simulate a full disk.
     #[derive(Clone, Default)]
     struct Narrow {
         full: Arc<AtomicBool>,
@@ -126,17 +133,17 @@ mod tests {
         }
         fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
             if self.full.load(Ordering::SeqCst) {
-                return Err(StorageError::no_space("not a byte"));
+                return Err(StorageError::no_space("simulated full disk"));
             }
-            let mut written = self.written.lock().expect("no panic");
+            let mut written = self.written.lock().expect("mutex should not be poisoned");
             written.extend(writes.iter().map(|write| write.number));
             Ok(Space { low: false })
         }
         fn reader(&self) -> Arc<dyn LogReader> {
-            unreachable!("only written to")
+            unreachable!("the test only writes")
         }
         fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
-            unreachable!("only written to")
+            unreachable!("the test only writes")
         }
     }
 
@@ -153,25 +160,25 @@ mod tests {
         }
     }
 
-    /// Nothing of it was written, so that it may be tried again (rule 2 is about what failed half-way).
+    /// Unlike a failed write, a write that did not fit left nothing on disk and is safe to retry.
     #[test]
     fn what_finds_no_room_is_written_later_and_in_order() {
         let disk = Narrow::default();
         let mut log = LogWriter::new(Box::new(disk.clone()));
         disk.full.store(true, Ordering::SeqCst);
         for number in [1, 2] {
-            let outcome = log.run([write(number)]).expect("a full disk is no failure");
+            let outcome = log.run([write(number)]).expect("a full disk should not be an error");
             assert!(outcome.retry);
             assert_eq!(outcome.flushed, None);
-            assert_eq!(outcome.acknowledgement, None, "rule 1");
+            assert_eq!(outcome.acknowledgement, None, "nothing is durable yet");
         }
         disk.full.store(false, Ordering::SeqCst);
-        let outcome = log.run([write(3)]).expect("there is room");
+        let outcome = log.run([write(3)]).expect("append should succeed");
         assert!(!outcome.retry && outcome.acknowledgement.is_some());
         let mut inputs = Vec::new();
         outcome.tell(|input| inputs.push(input));
         assert_eq!(inputs, [Input::HasDiskSpace(true), Input::Flushed(3)]);
-        log.run([write(4)]).expect("there still is");
-        assert_eq!(*disk.written.lock().expect("no panic"), [1, 2, 3, 4]);
+        log.run([write(4)]).expect("append should succeed");
+        assert_eq!(*disk.written.lock().expect("mutex should not be poisoned"), [1, 2, 3, 4]);
     }
 }

@@ -1,4 +1,4 @@
-//! A storage in memory. What it holds outlives the replica, as a disk would.
+//! An in-memory storage, which outlives the replica like a disk.
 
 use std::io::{self, Cursor, Write as IoWrite};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,8 +10,10 @@ use crate::storage::{
     LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
 };
 
-/// Remembers in memory. Clones share what they hold, so that a replica can be started again on a clone of its
-/// storage. Everything is lost with the last clone: a cluster on this forgets its promises when the process ends.
+/// A [`Storage`] that keeps everything in memory.
+///
+/// Clones share their data, so a replica can be restarted on a clone. The data is lost when the
+/// last clone is dropped, so nothing survives the process, not even votes or acknowledged writes.
 #[derive(Clone, Default)]
 pub struct MemoryStorage {
     disk: Arc<Mutex<Disk>>,
@@ -22,7 +24,7 @@ struct Disk {
     identity: Option<Identity>,
     hard_state: little_raft_core::HardState,
     base: Base,
-    /// The log. Entries at or below the base no longer count.
+    /// The log. Entries at or before the base are ignored.
     entries: Chunks,
     snapshots: Vec<(Base, Arc<[u8]>)>,
     full: bool,
@@ -30,17 +32,17 @@ struct Disk {
 }
 
 impl MemoryStorage {
-    /// A storage that remembers nothing yet.
+    /// Creates an empty storage.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Pretends that the disk is full (or that there is room again), for tests.
+    /// Simulates a full disk, or ends the simulation. Intended for tests.
     pub fn set_full(&self, full: bool) {
         self.disk().full = full;
     }
 
-    /// Makes every later append fail for good, for tests.
+    /// Makes all later appends fail. Intended for tests.
     pub fn fail(&self) {
         self.disk().broken = true;
     }
@@ -56,7 +58,8 @@ impl Storage for MemoryStorage {
         let identity = disk.identity.get_or_insert_with(|| bootstrap.clone());
         if identity.cluster != bootstrap.cluster || identity.replica != bootstrap.replica {
             return Err(StorageError::fatal(format!(
-                "this memory belongs to replica {} of another cluster or group; give every replica its own",
+                "this storage belongs to replica {} of another cluster; each replica needs its \
+                 own storage",
                 identity.replica
             )));
         }
@@ -79,7 +82,7 @@ impl Storage for MemoryStorage {
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
         let mut disk = self.disk();
         if disk.broken {
-            return Err(StorageError::fatal("the memory was told to fail"));
+            return Err(StorageError::fatal("simulated storage failure"));
         }
         for write in writes {
             disk.append(write);
@@ -119,7 +122,7 @@ impl Disk {
         self.base = base.clone();
     }
 
-    /// The entries from `first` on.
+    /// Returns the entries starting at `first`.
     fn from(&self, first: u64) -> impl Iterator<Item = &Entry> {
         self.entries.from(first.max(self.base.position.index + 1))
     }
@@ -145,7 +148,7 @@ impl LogReader for MemoryStorage {
         let (begin, end) = (disk.base.position.index + 1, disk.last());
         if first < begin || last > end {
             let text =
-                format!("entries {first} to {last} are not in memory; it holds {begin} to {end}");
+                format!("entries {first} to {last} are out of range: the log contains {begin} to {end}");
             return Err(match first < begin {
                 true => StorageError::Compacted(text.into()),
                 false => StorageError::fatal(text),
@@ -173,7 +176,7 @@ impl SnapshotFiles for MemoryStorage {
         match found {
             Some((_, data)) => Ok(Box::new(Cursor::new(data.clone()))),
             None => Err(StorageError::fatal(format!(
-                "no snapshot at {position} is in memory"
+                "no snapshot exists at {position}"
             ))),
         }
     }

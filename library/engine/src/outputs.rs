@@ -11,24 +11,27 @@ use crate::recorded::Recording;
 use crate::snapshots::files::FileWork;
 use crate::waiting::ended::EndedWaits;
 
-/// All that has to be done after some inputs. The fields may be worked on in any order, each one in its own order;
-/// but [`ended`](Self::ended) comes last, so that its owners find the newest status.
+/// The work that results from the engine's inputs.
+///
+/// The fields can be processed in any order, as long as the items within each field keep their
+/// order. Process [`ended`](Self::ended) last, so that the woken callers see the latest status.
 pub struct EngineOutputs<M: RawStateMachine> {
     /// Messages to send.
     pub messages: Vec<Box<Message>>,
-    /// A write for the log writer. Once it is flushed, the algorithm gets an input that says so.
+    /// A write for the log writer. The driver must report back to the engine once it is synced.
     pub write: Option<LogWork>,
     /// Work for the applier.
     pub apply: Vec<ApplyWork<M>>,
-    /// Work on files for replicas that lag.
+    /// File I/O for lagging replicas.
     pub files: Vec<FileWork>,
-    /// A part of the record of this replica, to be kept in order.
+    /// A chunk of the flight recording. Chunks must be stored in order.
     pub record: Option<Recording>,
     /// Events for the log and the observer.
     pub events: Vec<Event>,
-    /// Waits that have ended.
+    /// Completed requests whose callers must be woken.
     pub ended: EndedWaits,
-    /// The replica must stop: it is no longer a member, or was started as what it is not.
+    /// Set if the replica must stop, for example because it was removed or was started with the
+    /// wrong role.
     pub stop: Option<StopReason>,
 }
 
@@ -47,7 +50,7 @@ impl<M: RawStateMachine> Default for EngineOutputs<M> {
     }
 }
 
-/// Gives the reason to stop, if the event is the end of this replica.
+/// Returns the stop reason if the event is fatal to this replica.
 pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
     match *event {
         RaftEvent::Removed => Some(StopReason::Removed),

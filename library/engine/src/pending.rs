@@ -1,4 +1,5 @@
-//! The answer that comes later: a future for any executor, and something to wait on for threads.
+//! The result of an asynchronous operation, which can be awaited on any executor or waited for on a
+//! thread.
 
 use std::cell::Cell;
 use std::fmt;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 ///
 /// The operation runs whether or not it is polled, and dropping a `Pending` does not cancel it. It
 /// always resolves, even if the replica stops or panics.
-#[must_use = "dropping this loses the outcome, though the operation goes on"]
+#[must_use = "dropping this discards the result, but does not cancel the operation"]
 pub struct Pending<T, E> {
     slot: Arc<Slot<Result<T, E>>>,
 }
@@ -24,14 +25,17 @@ impl<T, E> Pending<T, E> {
     /// Blocks the current thread until the operation completes. In async code, use `.await`.
     ///
     /// # Errors
-    /// The error of the operation.
+    ///
+    /// Returns the operation's error.
     ///
     /// # Panics
-    /// If it would block inside `apply` or a read closure, because that would deadlock.
+    ///
+    /// Panics if it would block inside `apply` or a read closure, because that would deadlock.
     pub fn wait(self) -> Result<T, E> {
         assert!(
             !is_replica_thread() || self.is_ready(),
-            "a state machine or a read waits for a replica, which waits for it: wait elsewhere"
+            "cannot wait for a replica inside a state machine or a read closure, because that \
+             would deadlock"
         );
         loop {
             if let Some(outcome) = self.slot.take_or(|| Listener::Thread(thread::current())) {
@@ -69,20 +73,22 @@ thread_local! {
     static IS_REPLICA_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Marks this thread as a replica's own. Such a thread must never wait for a replica, which could wait for it.
+/// Marks the current thread as belonging to a replica. Blocking on a replica from such a thread
+/// could deadlock.
 pub fn enter_replica_thread() {
     IS_REPLICA_THREAD.set(true);
 }
 
-/// Whether this thread is a replica's own.
+/// Returns whether the current thread belongs to a replica.
 pub(crate) fn is_replica_thread() -> bool {
     IS_REPLICA_THREAD.get()
 }
 
-/// Runs a future to completion on this thread.
+/// Runs a future to completion on the current thread.
 ///
 /// # Panics
-/// On a replica's own threads, where it could deadlock.
+///
+/// Panics on a replica's own threads, where it could deadlock.
 pub fn block_on<F: Future>(future: F) -> F::Output {
     struct Unpark(Thread);
 
@@ -94,7 +100,7 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
 
     assert!(
         !is_replica_thread(),
-        "a state machine or a read must not wait for a replica"
+        "cannot wait for a replica inside a state machine or a read closure"
     );
     let waker = Arc::new(Unpark(thread::current())).into();
     let mut future = std::pin::pin!(future);
@@ -128,38 +134,39 @@ impl<T, E> fmt::Debug for Pending<T, E> {
     }
 }
 
-/// An error type with a value for "nobody will answer this any more".
+/// An error type that can represent an abandoned operation.
 pub trait Abandoned {
-    /// The error for an operation that nobody will answer.
+    /// Returns the error for an operation that will never be answered.
     fn abandoned() -> Self;
 }
 
-/// The other end of a [`Pending`]: its owner must answer.
+/// The sending half of a [`Pending`].
 ///
-/// Invariant: each is answered exactly once. Sending consumes it, and dropping it sends [`Abandoned::abandoned`].
+/// Each is answered exactly once: sending consumes it, and dropping it sends
+/// [`Abandoned::abandoned`].
 pub struct Answer<T, E: Abandoned> {
     slot: Option<Arc<Slot<Result<T, E>>>>,
 }
 
 impl<T, E: Abandoned> Answer<T, E> {
-    /// Both ends.
+    /// Creates both halves.
     pub fn new() -> (Self, Pending<T, E>) {
         let slot = Arc::new(Slot::new());
         let pending = Pending { slot: slot.clone() };
         (Self { slot: Some(slot) }, pending)
     }
 
-    /// Whether anybody could still look at it.
+    /// Returns whether the result can still be received.
     pub fn is_awaited(&self) -> bool {
         Arc::strong_count(self.slot()) > 1
     }
 
     fn slot(&self) -> &Arc<Slot<Result<T, E>>> {
         let slot = self.slot.as_ref();
-        slot.expect("an answer holds its slot until it is sent")
+        slot.expect("slot should exist until the answer is sent")
     }
 
-    /// Ends the operation and wakes its user. Call it with no lock held.
+    /// Completes the operation and wakes the caller. No lock may be held during this call.
     pub fn send(mut self, outcome: Result<T, E>) {
         if let Some(slot) = self.slot.take() {
             slot.end(outcome);
@@ -167,13 +174,13 @@ impl<T, E: Abandoned> Answer<T, E> {
     }
 }
 
-/// An [`Answer`] as the engine sees it, whatever the type of its result.
+/// The engine's view of an [`Answer`], independent of its result type.
 pub trait Wait<E> {
-    /// Returns the handle by which the deadline ends the wait.
+    /// Returns a handle that can time out the operation.
     fn expirable(&self) -> Arc<dyn Expirable>;
-    /// Sets the error with which the deadline ends the wait. At first that is [`Abandoned::abandoned`].
+    /// Sets the error to return on timeout. The default is [`Abandoned::abandoned`].
     fn set_timeout_error(&self, error: E);
-    /// Whether the deadline has ended the wait.
+    /// Returns whether the operation has timed out.
     fn is_over(&self) -> bool;
 }
 
@@ -193,11 +200,11 @@ impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Answer<T, E> 
     }
 }
 
-/// A wait that can be ended before its answer is there. The answer is dropped then.
+/// An operation that can time out. An answer that arrives later is dropped.
 pub trait Expirable: Send + Sync {
-    /// Ends the wait, unless it has ended. Returns its user, who must be woken.
+    /// Times out the operation, unless it has completed. Returns the listener to wake.
     fn expire(&self) -> Option<Listener>;
-    /// Whether it has ended.
+    /// Returns whether the operation has completed or timed out.
     fn is_over(&self) -> bool;
 }
 
@@ -236,15 +243,15 @@ struct Slot<V> {
 }
 
 enum Stage<V> {
-    /// With the outcome that the deadline would give.
+    /// Pending, with the outcome to use on timeout.
     Open(Listener, Option<V>),
     Done(V),
     Taken,
-    /// Ended before its answer was there, which is still to come and will be dropped.
+    /// Timed out. The answer is still to come, and will be dropped.
     Expired(Option<V>),
 }
 
-/// The user who waits at this moment.
+/// The task or thread that is waiting for a result.
 pub enum Listener {
     /// No caller is waiting yet.
     Nobody,
@@ -273,12 +280,12 @@ impl<V> Slot<V> {
         let before = std::mem::replace(&mut *stage, Stage::Done(value));
         drop(stage);
         let Stage::Open(listener, _) = before else {
-            panic!("an operation ended twice");
+            panic!("an operation completed twice");
         };
         listener.wake();
     }
 
-    /// Takes the outcome, if it is there. Otherwise registers the listener.
+    /// Takes the outcome if it is ready, and registers the listener otherwise.
     fn take_or(&self, listener: impl FnOnce() -> Listener) -> Option<V> {
         let mut stage = self.lock();
         match &mut *stage {
@@ -292,18 +299,19 @@ impl<V> Slot<V> {
             },
             Stage::Expired(value) if value.is_some() => value.take(),
             Stage::Taken | Stage::Expired(_) => {
-                panic!("a Pending was polled after it had given its outcome")
+                panic!("`Pending` polled after completion")
             }
         }
     }
 }
 
 impl Listener {
-    /// Call it with no lock held.
+    /// Wakes the listener. No lock may be held during this call.
     pub(crate) fn wake(self) {
         match self {
             Self::Nobody => {}
-            // An executor that is gone may panic. That is no reason for this replica to stop, nor for others to wait.
+            // Waking may panic if the executor has shut down, which must not affect the replica or
+            // other callers.
             Self::Task(waker) => drop(catch_unwind(AssertUnwindSafe(|| waker.wake()))),
             Self::Thread(thread) => thread.unpark(),
         }
@@ -338,7 +346,7 @@ mod tests {
         let waiting = thread::spawn(move || pending.wait());
         limit.expire().into_iter().for_each(Listener::wake);
         limit.expire().into_iter().for_each(Listener::wake);
-        assert_eq!(waiting.join().expect("no panic"), Err(Gone));
+        assert_eq!(waiting.join().expect("thread should not panic"), Err(Gone));
         assert!(limit.is_over());
         answer.send(Ok(7));
         let (answer, pending) = Answer::<u8, Gone>::new();
@@ -353,13 +361,13 @@ mod tests {
         let (answer, pending) = Answer::<u8, Gone>::new();
         let pending = pending
             .wait_timeout(Duration::from_millis(1))
-            .expect_err("nothing was sent yet");
+            .expect_err("wait should time out");
         let waiting = thread::spawn(move || pending.wait());
         answer.send(Ok(7));
-        assert_eq!(waiting.join().expect("no panic"), Ok(7));
+        assert_eq!(waiting.join().expect("thread should not panic"), Ok(7));
     }
 
-    /// A waker may look at what it wakes for, at once and on the same thread.
+    /// A waker may poll the future immediately, on the same thread.
     #[test]
     fn no_lock_is_held_while_a_task_is_woken() {
         struct Looks {
@@ -368,9 +376,9 @@ mod tests {
         }
         impl std::task::Wake for Looks {
             fn wake(self: Arc<Self>) {
-                let pending = self.pending.lock().expect("no panic");
+                let pending = self.pending.lock().expect("mutex should not be poisoned");
                 let is_ready = pending.as_ref().is_some_and(Pending::is_ready);
-                self.saw.send(is_ready).expect("the test listens");
+                self.saw.send(is_ready).expect("receiver should be alive");
             }
         }
         let (saw, seen) = std::sync::mpsc::channel();
@@ -382,10 +390,10 @@ mod tests {
         let (answer, mut pending) = Answer::<u8, Gone>::new();
         let polled = Pin::new(&mut pending).poll(&mut Context::from_waker(&waker));
         assert!(polled.is_pending());
-        *looks.pending.lock().expect("no panic") = Some(pending);
+        *looks.pending.lock().expect("mutex should not be poisoned") = Some(pending);
         thread::spawn(move || answer.send(Ok(1)));
         let is_ready = seen.recv_timeout(Duration::from_secs(20));
-        assert_eq!(is_ready, Ok(true), "the waker was held up");
+        assert_eq!(is_ready, Ok(true), "the waker should not block");
     }
 
     #[test]
@@ -393,7 +401,7 @@ mod tests {
         struct Panics;
         impl std::task::Wake for Panics {
             fn wake(self: Arc<Self>) {
-                panic!("its executor is gone");
+                panic!("executor has shut down");
             }
         }
         let (answer, mut pending) = Answer::<u8, Gone>::new();

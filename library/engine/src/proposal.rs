@@ -1,4 +1,4 @@
-//! A command, the options of its proposal, and its outcome.
+//! The options and the result of a proposal.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use crate::session::Once;
 /// # }
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[must_use = "it says how to propose, and proposes nothing"]
+#[must_use = "options do nothing unless they are passed to `propose_with`"]
 #[non_exhaustive]
 pub struct ProposeOptions {
     /// See [`in_term`](Self::in_term).
@@ -50,7 +50,7 @@ impl ProposeOptions {
         self
     }
 
-    /// Applies the command at most once, however often it is proposed with this key from a
+    /// Applies the command at most once, no matter how often it is proposed with this key from a
     /// [`Session`](crate::session::Session).
     pub fn once(mut self, once: Once) -> Self {
         self.once = Some(once);

@@ -190,7 +190,8 @@ pub trait Kind<M: RawStateMachine> {
     /// Calls [`DurableStateMachine::commit`].
     ///
     /// # Errors
-    /// Those of the state machine.
+    ///
+    /// Returns any error from the state machine.
     fn commit(_: &mut M, _: Position, _: &LibraryState) -> io::Result<()> {
         Ok(())
     }
@@ -208,7 +209,8 @@ pub trait Kind<M: RawStateMachine> {
     /// Calls [`DurableStateMachine::snapshot_for`].
     ///
     /// # Errors
-    /// Those of the state machine.
+    ///
+    /// Returns any error from the state machine.
     fn snapshot_for(machine: &M, _: ReplicaId) -> io::Result<M::Snapshot> {
         machine.snapshot()
     }

@@ -1,4 +1,4 @@
-//! Reads on their way to the state machine.
+//! Reads that run a closure on the state machine.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -6,7 +6,7 @@ use crate::ReadTask;
 use crate::error::ReadError;
 use crate::pending::{Answer, Wait};
 
-/// A read on its way to the state machine.
+/// A read that runs a closure on the state machine.
 pub struct Look<F, T> {
     /// Receives the state machine and its applied index.
     pub look: F,
@@ -17,7 +17,7 @@ pub struct Look<F, T> {
 impl<M, T: Send + 'static, F: FnOnce(&M, u64) -> T + Send> ReadTask<M> for Look<F, T> {
     fn run(self: Box<Self>, machine: &M, applied: u64) {
         let Self { look, answer } = *self;
-        // The closure is the caller's. A panic in it ends this read only.
+        // A panic in the caller's closure only fails this read.
         let seen = catch_unwind(AssertUnwindSafe(|| look(machine, applied)));
         answer.send(seen.map_err(|_| ReadError::Panicked));
     }

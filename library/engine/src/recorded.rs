@@ -1,4 +1,5 @@
-//! The algorithm with a record of what it is told and what it answers. `crate::record` plays it again.
+//! The flight recorder, which wraps the Raft core and records its inputs and outputs.
+//! `littleraft-tools` replays the recording.
 
 use std::mem;
 use std::ops::Deref;
@@ -7,32 +8,35 @@ use bytes::{BufMut, Bytes, BytesMut};
 use little_raft_core::Format::Record;
 use little_raft_core::{Codec, Input, Now, Outputs, Raft};
 
-/// The least length of a piece. Each begins with a copy of the replica's state, so the oldest pieces can go.
+/// The minimum size of a recording file. Each file starts with a copy of the core's state, so that
+/// older files can be deleted.
 const PIECE_BYTES: usize = 8 << 20;
-/// The time without a record after a part was lost, in nanoseconds. To copy the state takes time, too.
+/// The pause in recording after a chunk was lost, in nanoseconds. It limits the cost of copying the
+/// state.
 const GAP: u64 = 1_000_000_000;
-/// The record is handed out at about this interval, in nanoseconds. A process that is killed loses the part since the last time.
+/// The approximate interval at which chunks are emitted, in nanoseconds. A killed process loses the
+/// current chunk.
 const DELAY: u64 = 20_000_000;
 
-/// A part of the record, to be kept.
+/// A chunk of the flight recording.
 #[derive(Debug)]
 pub struct Recording {
-    /// Whether a piece begins here.
+    /// Whether this is the first chunk of a recording file.
     pub begins_piece: bool,
-    /// The bytes.
+    /// The encoded frames.
     pub bytes: Bytes,
 }
 
-/// The algorithm. All that changes it goes through this.
+/// The Raft core with a flight recorder. All mutation goes through this wrapper.
 pub struct RecordedRaft {
     raft: Raft,
     recorder: Option<Recorder>,
-    /// When the next record begins if there is none now. `u64::MAX` means never.
+    /// The time at which recording resumes if it is paused, or `u64::MAX` for never.
     begins_at: u64,
 }
 
 impl RecordedRaft {
-    /// The algorithm has no record until [`record`](Self::record).
+    /// Wraps the core. Nothing is recorded until [`record`](Self::record) is called.
     pub fn new(raft: Raft) -> Self {
         Self {
             raft,
@@ -41,18 +45,18 @@ impl RecordedRaft {
         }
     }
 
-    /// Begins a new record, with the state as it is now.
+    /// Starts a new recording from the current state.
     pub fn record(&mut self, now: Now) {
         self.recorder = Some(Recorder::begin(now, &self.raft));
     }
 
-    /// Ends the record, because a part of it was lost. Another one begins soon.
+    /// Ends the recording because a chunk was lost. A new recording starts after a short delay.
     pub fn lose_record(&mut self, now: Now) {
         self.recorder = None;
         self.begins_at = now.monotonic + GAP;
     }
 
-    /// As [`Raft::step`].
+    /// Records the input and calls [`Raft::step`].
     pub fn step(&mut self, now: Now, input: Input) {
         if let Some(recorder) = &mut self.recorder {
             recorder.add(Frame::INPUT, now, |out| input.encode_as(Record, out));
@@ -60,7 +64,7 @@ impl RecordedRaft {
         self.raft.step(now, input);
     }
 
-    /// As [`Raft::outputs`].
+    /// Calls [`Raft::outputs`] and records their checksum.
     pub fn outputs(&mut self, now: Now) -> Outputs {
         let outputs = self.raft.outputs(now);
         if let Some(recorder) = &mut self.recorder {
@@ -70,7 +74,7 @@ impl RecordedRaft {
         outputs
     }
 
-    /// Takes out what was recorded, if it is time to keep it. Call it after the [outputs](Self::outputs).
+    /// Takes the next chunk if one is due. Call it after [`outputs`](Self::outputs).
     pub fn take_record(&mut self, now: Now) -> Option<Recording> {
         if self.recorder.is_none() && now.monotonic >= self.begins_at {
             self.record(now);
@@ -85,7 +89,7 @@ impl RecordedRaft {
         };
         recorder.piece_bytes += recording.bytes.len();
         (recorder.begins_piece, recorder.due_at) = (false, now.monotonic + DELAY);
-        // Copies of a large state must not be most of the record.
+        // Keep copies of a large state from dominating the recording.
         if recorder.piece_bytes >= recorder.state_bytes + PIECE_BYTES.max(recorder.state_bytes) {
             self.record(now);
         }
@@ -103,13 +107,13 @@ impl Deref for RecordedRaft {
 
 struct Recorder {
     out: BytesMut,
-    /// Outputs are written here to be summed up.
+    /// A buffer for computing the checksum of outputs.
     scratch: BytesMut,
-    /// The time of the last frame. Each frame says how much later it is.
+    /// The time of the last frame. Frame times are delta-encoded.
     last: Now,
     due_at: u64,
     begins_piece: bool,
-    /// The bytes of the present piece, and those of the state with which it begins.
+    /// The size of the current file. `state_bytes` is the size of the state at its start.
     piece_bytes: usize,
     state_bytes: usize,
 }
@@ -143,13 +147,13 @@ impl Recorder {
     }
 }
 
-/// A step of a replica, as a record has it.
+/// One recorded step of a replica.
 pub enum Frame {
-    /// A piece begins with this state.
+    /// The core's state at the start of a recording file.
     State(Box<Raft>),
-    /// The replica was told this.
+    /// An input to the core.
     Input(Input),
-    /// The outputs were taken, and had this checksum.
+    /// The checksum of the core's outputs.
     Outputs(u32),
 }
 
@@ -158,8 +162,9 @@ impl Frame {
     const INPUT: u8 = 1;
     const OUTPUTS: u8 = 2;
 
-    /// Takes the next frame off the front of a piece, with its time. `last` is the time of the frame before, at first zero. Returns nothing
-    /// at the end, and where the replica was killed.
+    /// Decodes the next frame and its time from the front of `piece`. `last` is the time of the
+    /// previous frame, or zero for the first. Returns `None` at the end, or at a frame that was
+    /// truncated by a crash.
     pub fn take(piece: &mut Bytes, last: Now) -> Option<(Now, Self)> {
         let kind = u8::decode_as(Record, piece).ok()?;
         let now = Now {
@@ -178,7 +183,7 @@ impl Frame {
     }
 }
 
-/// Returns the checksum of what a replica does, as it is in a record. `scratch` is overwritten.
+/// Returns the checksum of `outputs` as it is stored in a recording. `scratch` is overwritten.
 pub fn sum(outputs: &Outputs, scratch: &mut BytesMut) -> u32 {
     scratch.clear();
     outputs.encode_as(Record, scratch);

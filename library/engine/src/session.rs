@@ -1,5 +1,5 @@
-//! Sessions, as a client sees them: names for its commands, so that a retry is known as one (Raft, section 8; thesis,
-//! section 6.3).
+//! The client side of sessions, which give each command a unique key so that retries can be
+//! detected (Raft §8, thesis §6.3).
 
 use std::collections::BTreeSet;
 
@@ -68,11 +68,11 @@ impl Session {
         Once {
             session: self.id,
             number,
-            settled: *self.open.first().expect("one was put in"),
+            settled: *self.open.first().expect("set should contain the new number"),
         }
     }
 
-    /// How many commands are not [settled](Self::settle).
+    /// Returns the number of commands that are not [settled](Self::settle).
     #[doc(hidden)]
     pub fn open_count(&self) -> usize {
         self.open.len()
@@ -93,9 +93,9 @@ impl Session {
 pub struct Once {
     /// The session's id.
     pub session: u64,
-    /// The command's number in the session.
+    /// The command's sequence number in the session.
     pub number: u64,
-    /// The outcomes of all commands with lower numbers are known to the client.
+    /// The client has received the outcomes of all commands with lower numbers.
     pub settled: u64,
 }
 

@@ -53,14 +53,14 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// The highest version of the state machine that this binary supports.
     ///
     /// Increase it with every change that an older binary would handle differently: a new command
-    /// variant or field, or a new behaviour. Until the cluster version reaches it, the new binary
-    /// must behave like the old one, so assign new commands a [`min_version`](Self::min_version)
-    /// and make new behaviour depend on [`Context::version`]. `testing::upgrade` checks this.
+    /// variant or field, or new behavior. Until the cluster version reaches it, the new binary must
+    /// behave like the old one, so assign new commands a [`min_version`](Self::min_version) and
+    /// make new behavior depend on [`Context::version`]. `testing::upgrade` checks this.
     ///
-    /// A new cluster starts at the version of its first leader. The version rises once all members
-    /// except witnesses are running a binary that supports it, and it never decreases. Replicas can
-    /// be rolled back until then. Afterwards, an older binary refuses to start, or stops as soon as
-    /// it learns the version.
+    /// A new cluster starts at the version of its first leader. The version increases once all
+    /// members except witnesses are running a binary that supports it, and it never decreases.
+    /// Replicas can be rolled back until then. Afterwards, an older binary refuses to start, or
+    /// stops as soon as it learns the version.
     const VERSION: u32 = 0;
 
     /// Whether each snapshot is decoded before it replaces the log.
@@ -211,8 +211,8 @@ impl<M: StateMachine> Snapshot for ClonedState<M> {
         serialize(&self.0, &mut tee, STATE_DEPTH_MAX)?;
         let Tee { out, copy } = tee.into_inner().map_err(io::IntoInnerError::into_error)?;
         let Some(bytes) = copy else { return Ok(()) };
-        // The log is deleted in favour of this snapshot, so prove that it is usable. After an
-        // error, the snapshot lacks its checksum and is discarded.
+        // The log is deleted in favor of this snapshot, so check that it is usable. After an error,
+        // the snapshot lacks its checksum and is discarded.
         let input = BufReader::new(WhileWritable(&bytes[..], out));
         let decoded = deserialize::<M>(input, STATE_DEPTH_MAX);
         decoded.map(drop).map_err(|error| {

@@ -1,4 +1,4 @@
-//! The traits for a replica's storage: a log, and snapshots.
+//! Traits for storing a replica's log and snapshots.
 
 use std::io::{self, Read, Seek, Write as _};
 use std::sync::Arc;
@@ -9,140 +9,166 @@ use crate::error::StorageError;
 
 pub use little_raft_core::{Base, Entry, EntryKind, HardState, Identity, Restored, Write};
 
-/// The storage of a replica. A write-ahead log in files is built in, and [`MemoryStorage`](crate::memory_storage::MemoryStorage) for tests;
-/// implement this for anything else.
+/// The storage backend of a replica.
 ///
-/// One thread uses it at a time: the log writer. Others read through [`reader`](Self::reader) and keep snapshots
-/// through [`snapshots`](Self::snapshots), while the log writer goes on.
+/// A file-based write-ahead log is built in, and
+/// [`MemoryStorage`](crate::memory_storage::MemoryStorage) is available for tests. Implement this
+/// trait to use another backend.
+///
+/// Only the log writer thread calls these methods. Other threads concurrently read entries through
+/// [`reader`](Self::reader) and access snapshots through [`snapshots`](Self::snapshots).
 pub trait Storage: Send + 'static {
-    /// Opens or creates the storage. It is called once, before any other method but
+    /// Opens or creates the storage. It is called once, before any other method except
     /// [`identity`](Self::identity).
     ///
-    /// A new storage records `bootstrap` as its identity, and an existing one keeps its own. In both
-    /// cases, it durably increments [`Identity::boot`], which is 0 in `bootstrap`.
+    /// A new storage records `bootstrap` as its identity, and an existing one keeps its own. In
+    /// both cases, it durably increments [`Identity::boot`], which is 0 in `bootstrap`.
     ///
-    /// A new storage returns `Restored::default()`. If [`tail`](Restored::tail) is the whole log, an
-    /// existing one only needs to add the hard state and the base. A replica refuses to start if
-    /// the parts contradict each other.
+    /// A new storage returns `Restored::default()`. If [`tail`](Restored::tail) is the whole log,
+    /// an existing one only needs to add the hard state and the base. A replica refuses to start if
+    /// the returned state is inconsistent.
     ///
     /// # Errors
-    /// If the storage is corrupt, is in use, or belongs to another cluster or replica.
+    ///
+    /// Fails if the storage is corrupt, is in use, or belongs to another cluster or replica.
     fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError>;
 
-    /// The identity of the replica that it belongs to, if it was opened before. May be called before [`open`](Self::open).
-    /// Only a replica that joins a group needs it: at its first start it asks the group's members instead.
+    /// Returns the stored identity, or `None` if the storage has never been opened. It may be
+    /// called before [`open`](Self::open).
+    ///
+    /// Only a replica that joins an existing cluster needs this. On its first startup, it gets its
+    /// identity from the cluster's members instead.
     ///
     /// # Errors
-    /// When it can't be read.
+    ///
+    /// Fails if the identity cannot be read.
     fn identity(&self) -> Result<Option<Identity>, StorageError> {
         Ok(None)
     }
 
-    /// Makes these writes durable, in this order, and returns after that (rule 1). With nothing to write, it only
-    /// looks whether there is room again.
+    /// Persists the writes in order, and returns only when they are durable. If `writes` is empty,
+    /// it only checks whether space is available again.
     ///
     /// # Errors
-    /// [`StorageError::NoSpace`] if nothing of it was written and trying again later may succeed. Any other error
-    /// stops the replica (rule 2).
+    ///
+    /// Returns [`StorageError::NoSpace`] if nothing was written and a retry may succeed. Any other
+    /// error stops the replica.
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError>;
 
-    /// Called between appends about once a second, and at shutdown, for periodic work.
+    /// Performs periodic maintenance. It is called between appends about once per second, and at
+    /// shutdown.
     ///
     /// # Errors
+    ///
     /// Any error stops the replica. Return [`StorageError::Damaged`] if stored data was lost.
     fn maintain(&mut self) -> Result<(), StorageError> {
         Ok(())
     }
 
-    /// Reads the log while others append to it.
+    /// Returns a handle for reading the log concurrently with appends.
     fn reader(&self) -> Arc<dyn LogReader>;
 
-    /// Keeps the snapshots.
+    /// Returns the snapshot store.
     fn snapshots(&self) -> Arc<dyn SnapshotFiles>;
 }
 
 /// The contents of a storage when it is opened.
 #[derive(Clone, Debug)]
 pub struct Opened {
-    /// The replica's identity, with `boot` already counted up.
+    /// The replica's identity, with `boot` already incremented.
     pub identity: Identity,
     /// The log.
     pub restored: Restored,
-    /// The snapshots it holds, oldest first: only such as are whole and undamaged.
+    /// The complete, intact snapshots, oldest first.
     pub snapshots: Vec<Base>,
 }
 
-/// How much room there is after an append.
+/// The state of the disk space after an append.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Space {
-    /// The room runs out: take no new proposals. What was appended is durable all the same.
+    /// Whether space is running low, so that new proposals should be rejected. The appended writes
+    /// are still durable.
     pub low: bool,
 }
 
-/// Reads entries of a log that grows meanwhile.
+/// Reads log entries concurrently with appends.
 pub trait LogReader: Send + Sync + 'static {
-    /// The entries from `first` to `last`, or fewer from `first` on once they exceed `bytes_max`; at least one.
+    /// Returns the entries `first..=last`, or a non-empty prefix of them if they exceed
+    /// `bytes_max`.
     ///
     /// # Errors
-    /// [`StorageError::Compacted`] if the log begins after `first` by now, and any other when they can't be read.
+    ///
+    /// Returns [`StorageError::Compacted`] if `first` has been compacted, and another error if the
+    /// entries cannot be read.
     fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError>;
 
-    /// The free space where the log is, in bytes, or `None` if that is unknown. The log that followers need takes half of it at
-    /// most. It is asked after each batch of commands, so it must be quick.
+    /// Returns the free space on the log's disk in bytes, or `None` if it is unknown. At most half
+    /// of it is used to retain entries for followers. This is called after each batch of commands,
+    /// so it must be fast.
     fn free_bytes(&self) -> Option<u64> {
         None
     }
 }
 
-/// Keeps the two newest snapshots.
+/// A snapshot store that keeps the two newest snapshots.
 pub trait SnapshotFiles: Send + Sync + 'static {
-    /// Begins a snapshot. Nobody sees it before [`SnapshotSink::finish`].
+    /// Starts writing a snapshot, which stays invisible until [`SnapshotSink::finish`].
     ///
     /// # Errors
-    /// When there is no room for it, or it can't be made.
+    ///
+    /// Fails if the disk is full or the snapshot cannot be created.
     fn create(&self, base: &Base) -> Result<Box<dyn SnapshotSink>, StorageError>;
 
-    /// Begins a snapshot that arrives, or goes on with it: `content`, of digits, letters and dashes, tells those of one
-    /// base apart. What arrived of it should outlive its sink, as long as no other is received. It need not be durable:
-    /// the whole is checked before it is finished.
+    /// Starts or resumes receiving a snapshot. `content` consists of letters, digits and dashes,
+    /// and distinguishes snapshots with the same base.
+    ///
+    /// Received data should outlive its sink until a different snapshot is received, so that a
+    /// transfer can resume. It does not have to be durable, because the whole snapshot is verified
+    /// before it is finished.
     ///
     /// # Errors
-    /// As [`create`](Self::create).
+    ///
+    /// See [`create`](Self::create).
     fn receive(&self, base: &Base, content: &str) -> Result<Arriving, StorageError> {
         let _ = content;
         self.create(base).map(Arriving::begin)
     }
 
-    /// Opens the snapshot at `position`. Damage is reported by the reader at the latest at its end, if all is read.
+    /// Opens the snapshot at `position`. The stream must report corruption no later than when it is
+    /// read to the end.
     ///
     /// # Errors
-    /// When it is not there, or can't be read.
+    ///
+    /// Fails if the snapshot does not exist or cannot be read.
     fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError>;
 
-    /// The positions of the snapshots, so that they can be checked for damage now and then; default: none.
+    /// Returns the positions of the stored snapshots, for periodic corruption checks. The default
+    /// implementation returns none.
     fn positions(&self) -> Vec<Position> {
         Vec::new()
     }
 
-    /// Removes the snapshots at `index` and before it: the state machine is durable, and needs them no more.
+    /// Removes the snapshots up to and including `index`, which a durable state machine no longer
+    /// needs.
     ///
     /// # Errors
-    /// When one can't be removed.
+    ///
+    /// Fails if a snapshot cannot be removed.
     fn remove_to(&self, index: u64) -> Result<(), StorageError>;
 }
 
-/// A snapshot that arrives.
+/// A partially received snapshot.
 pub struct Arriving {
-    /// Takes what comes next.
+    /// The sink for the remaining data.
     pub sink: Box<dyn SnapshotSink>,
-    /// How many bytes it has.
+    /// The number of bytes received so far.
     pub length: u64,
-    /// Their CRC-32C.
+    /// The CRC-32C of those bytes.
     pub checksum: u32,
 }
 
 impl Arriving {
-    /// Nothing has arrived yet.
+    /// Creates a transfer that has received no data yet.
     pub fn begin(sink: Box<dyn SnapshotSink>) -> Self {
         Self {
             sink,
@@ -157,20 +183,22 @@ pub trait SnapshotStream: Read + Seek + Send {}
 
 impl<S: Read + Seek + Send> SnapshotStream for S {}
 
-/// A snapshot being written. Dropped before it is finished, it leaves no trace, unless it is
+/// A snapshot being written. Dropping it before it is finished deletes its data, unless it is being
 /// [received](SnapshotFiles::receive).
 pub trait SnapshotSink: io::Write + Send {
-    /// Makes it durable and visible, whole (rule 10); of those before it, only the newest is kept.
+    /// Atomically makes the snapshot durable and visible. Only the newest of the earlier snapshots
+    /// is kept.
     ///
     /// # Errors
-    /// When it could not be made durable; it is then not visible.
+    ///
+    /// Fails if the snapshot cannot be made durable, in which case it is not visible.
     fn finish(self: Box<Self>) -> Result<(), StorageError>;
 
-    /// Gives it up: it leaves no trace, also if it was received.
+    /// Abandons the snapshot and deletes its data, even if it is being received.
     fn discard(self: Box<Self>) {}
 }
 
-/// Copies a whole view into a snapshot.
+/// Saves a view as a snapshot.
 pub fn save(
     files: &dyn SnapshotFiles,
     base: &Base,
@@ -181,7 +209,7 @@ pub fn save(
     let written = view.write_to(&mut buffer).and_then(|()| buffer.flush());
     drop(buffer);
     written.map_err(|error| {
-        StorageError::fatal(format!("a snapshot could not be written: {error}"))
+        StorageError::fatal(format!("cannot write a snapshot: {error}"))
     })?;
     sink.finish()
 }

@@ -1,4 +1,4 @@
-//! Tests of the engine's promises to its users, and of the applier.
+//! Tests of the engine's guarantees and of the applier.
 
 use std::collections::VecDeque;
 use std::io;
@@ -53,7 +53,7 @@ impl RawStateMachine for Nothing {
     }
 }
 
-/// The moment when the engines of these tests start.
+/// The start time of the engines in these tests.
 pub(crate) const START: Now = Now {
     monotonic: 1_000_000_000_000,
     wall: 0,
@@ -67,7 +67,7 @@ fn replicated(membership: Membership) -> Replicated<Nothing> {
     Replicated::new(Nothing, at, Sessions::default(), 1)
 }
 
-/// At most one read and 4,000 bytes of proposals may be open.
+/// Creates an engine that is limited to one pending read and 4,000 bytes of proposals.
 pub(crate) fn engine(election: Duration) -> Engine<Nothing> {
     engine_of(election, 0)
 }
@@ -89,7 +89,7 @@ fn initial_state(id: u64) -> (Config, Restored) {
     (config, restored)
 }
 
-/// With so many entries in its log, all of them applied.
+/// Creates an engine whose log contains `applied` entries, all of them applied.
 fn engine_of(election: Duration, applied: u64) -> Engine<Nothing> {
     let (mut config, mut restored) = initial_state(1);
     config.timing = Timing {
@@ -108,7 +108,7 @@ fn engine_of(election: Duration, applied: u64) -> Engine<Nothing> {
         reads_count_max: 1,
         ..EngineConfig::default()
     };
-    Engine::new(config, limits, restored, applied, [], START).expect("it is sound")
+    Engine::new(config, limits, restored, applied, [], START).expect("config should be valid")
 }
 
 fn entry(position: Position) -> Entry {
@@ -132,7 +132,7 @@ fn applier(membership: Membership, storage: &MemoryStorage) -> Applier<Nothing> 
     Applier::new(replicated(membership), limits, reader, snapshots, None)
 }
 
-/// A leader without a majority never learns what becomes of its log.
+/// A leader without a majority cannot learn the outcome of its entries.
 #[test]
 fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
     let mut engine = engine(Duration::from_secs(60));
@@ -157,7 +157,7 @@ fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
         monotonic: now.monotonic + EngineConfig::default().timeout.as_nanos() as u64,
         wall: 0,
     };
-    assert!(engine.deadline() <= late.monotonic, "it is woken");
+    assert!(engine.deadline() <= late.monotonic, "the engine should wake at the timeout");
     engine.wake(late);
     engine.take_outputs(late).ended.wake_all();
     assert!(applied.is_ready() && registered.is_ready());
@@ -171,7 +171,7 @@ fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
     );
 }
 
-/// Its own wall clock is an hour ahead of the old leader's.
+/// The new leader's wall clock is an hour ahead of the old leader's.
 #[test]
 fn a_new_leader_goes_on_from_the_time_of_the_one_before() {
     const HOUR: u64 = 3_600_000_000_000;
@@ -194,7 +194,7 @@ fn a_new_leader_goes_on_from_the_time_of_the_one_before() {
     let write = engine
         .take_outputs(now)
         .write
-        .expect("it is appended")
+        .expect("proposal should be appended")
         .write;
     let (time, passed) = (write.entries[0].time, now.monotonic - START.monotonic);
     let earliest = 100 * HOUR + passed;
@@ -204,14 +204,14 @@ fn a_new_leader_goes_on_from_the_time_of_the_one_before() {
     );
 }
 
-/// Returns a read that tells how far the machine was.
+/// Creates a read that returns the applied index.
 fn read() -> (Box<dyn ReadTask<Nothing>>, Pending<u64, ReadError>) {
     let (answer, pending) = Answer::new();
     let look = |_: &Nothing, applied| applied;
     (Box::new(crate::read::Look { look, answer }), pending)
 }
 
-/// On a slow link a leader needs longer to confirm a read than any fixed time.
+/// On a slow link, confirming a read can take arbitrarily long.
 #[test]
 fn a_read_is_served_however_late_its_index_comes() {
     let mut engine = engine(Duration::from_secs(60));
@@ -223,7 +223,7 @@ fn a_read_is_served_however_late_its_index_comes() {
         Body::ReadIndex(number) => Some(number),
         _ => None,
     });
-    let number = number.expect("the leader is asked");
+    let number = number.expect("read index should be requested");
 
     let late = Now {
         monotonic: START.monotonic + Duration::from_secs(4).as_nanos() as u64,
@@ -255,7 +255,8 @@ fn reads_beyond_the_bound_are_refused() {
     assert_eq!(first.wait(), Err(ReadError::Stopped));
 }
 
-/// Rule 12: a few long questions must not take the memory that many short ones may.
+/// Leader queries are limited by size as well as by count, because a few large ones could exhaust
+/// memory.
 #[test]
 fn questions_beyond_the_bound_of_bytes_are_refused_until_earlier_ones_have_ended() {
     let ask = |engine: &mut Engine<Nothing>, now: Now| {
@@ -279,18 +280,18 @@ fn questions_beyond_the_bound_of_bytes_are_refused_until_earlier_ones_have_ended
     assert!(!ask(&mut engine, late).is_ready());
 }
 
-/// Rule 10: if the newer turns out damaged, the older and the log serve.
+/// If the newer snapshot is corrupt, the replica falls back to the older one and the log.
 #[test]
 fn the_log_is_kept_from_the_older_of_two_snapshots_on() {
     let mut engine = engine_of(Duration::from_secs(60), 20);
     let now = START;
     let mut saved = |index| log_begins_after(&mut engine, now, index);
-    assert_eq!(saved(8), None, "one alone is not enough");
+    assert_eq!(saved(8), None, "one snapshot should not compact the log");
     assert_eq!(saved(12), Some(8));
     assert_eq!(saved(20), Some(12));
 }
 
-/// Saves a snapshot of all up to `index`. Returns where the log begins then, if that changes.
+/// Saves a snapshot at `index`, and returns the log's new base index if it changes.
 fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Option<u64> {
     let base = Base {
         position: Position::new(index, 1),
@@ -302,7 +303,7 @@ fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Optio
     Some(base.position.index)
 }
 
-/// Its state may be another one since, though no command came.
+/// The member's state may have changed while it was away, even without new commands.
 #[test]
 fn a_member_that_comes_back_is_compared_whatever_is_applied_meanwhile() {
     let mut engine = engine(Duration::from_secs(60));
@@ -324,13 +325,13 @@ fn a_member_that_comes_back_is_compared_whatever_is_applied_meanwhile() {
     let write = engine
         .take_outputs(now)
         .write
-        .expect("members are bound")
+        .expect("leader should append entries")
         .write;
     let mut kinds = write.entries.iter().map(|entry| entry.kind);
     assert!(kinds.any(|kind| kind == EntryKind::Digest));
 }
 
-/// A follower that catches up by the log would need a snapshot if the log's head were cut off.
+/// Compaction would force a follower that is catching up from the log to take a snapshot.
 #[test]
 fn the_log_is_kept_for_a_follower_that_catches_up() {
     let mut engine = engine_of(Duration::from_secs(60), 20);
@@ -339,7 +340,7 @@ fn the_log_is_kept_for_a_follower_that_catches_up() {
         wall: 0,
     };
     lead(&mut engine, now);
-    // 3 is silent for so long that nothing is kept for it.
+    // Replica 3 has been unreachable for so long that no log is retained for it.
     let now = seconds_after(now, 61);
     let reached = |engine: &mut Engine<Nothing>, index| {
         reply_from_2(engine, now, AppendOutcome::Matched(index));
@@ -349,13 +350,13 @@ fn the_log_is_kept_for_a_follower_that_catches_up() {
     assert_eq!(
         log_begins_after(&mut engine, now, 12),
         None,
-        "2 needs what follows 5"
+        "replica 2 still needs the entries after 5"
     );
     reached(&mut engine, 20);
     assert_eq!(log_begins_after(&mut engine, now, 16), Some(12));
 }
 
-/// After the snapshot it needs the entries that were written meanwhile.
+/// After the snapshot, the follower needs the entries that were appended during the transfer.
 #[test]
 fn the_log_is_kept_while_a_snapshot_makes_progress_and_a_minute_longer() {
     let mut engine = engine_of(Duration::from_secs(60), 30);
@@ -370,14 +371,14 @@ fn the_log_is_kept_while_a_snapshot_makes_progress_and_a_minute_longer() {
     let (prev, hint) = (30, Position::default());
     let lacks_all = AppendOutcome::Rejected { prev, hint };
     reply_from_2(&mut engine, now, lacks_all);
-    // 3 is silent, and 2 needs longer for its snapshot than any fixed time.
+    // Replica 3 is unreachable, and replica 2 receives its snapshot very slowly.
     for (seconds, before, index) in [(0, 0, 16), (59, 100, 20), (118, 200, 24)] {
         let now = seconds_after(now, seconds);
         reply_from_2(&mut engine, now, AppendOutcome::Heartbeat);
         stored_by_2(&mut engine, now, before, before + 100);
         assert_eq!(log_begins_after(&mut engine, now, index), None);
     }
-    // It lives, and says so, but its snapshot stands still.
+    // Replica 2 still answers heartbeats, but its snapshot makes no progress.
     for (seconds, index, begin) in [(177, 26, None), (179, 28, Some(26))] {
         let now = seconds_after(now, seconds);
         reply_from_2(&mut engine, now, AppendOutcome::Heartbeat);
@@ -408,7 +409,7 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
     engine.step(now, EngineInput::message(from_2(engine, reply).into()));
 }
 
-/// Sends the next message about a snapshot to 2, which had stored `before` bytes, and now has `bytes`.
+/// Sends the next snapshot message to replica 2, whose stored size grows from `before` to `bytes`.
 fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) {
     let base = Base {
         position: Position::new(12, 1),
@@ -432,13 +433,13 @@ fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) 
         _ => None,
     });
     let reply = Body::InstallSnapshotReply(InstallSnapshotReply {
-        number: number.expect("something is sent"),
+        number: number.expect("snapshot message should be sent"),
         outcome: SnapshotOutcome::Stored(bytes),
     });
     engine.step(now, EngineInput::message(from_2(engine, reply).into()));
 }
 
-/// By the votes of 2.
+/// Elects the engine with the vote of replica 2.
 fn lead(engine: &mut Engine<Nothing>, now: Now) {
     engine.wake(now);
     while engine.raft().state() != State::Leader {
@@ -471,7 +472,7 @@ fn from_2(engine: &Engine<Nothing>, body: Body) -> Message {
     }
 }
 
-/// It was proposed with one checksum, and is another command by now: that it is applied nowhere is all that helps.
+/// A command that no longer matches its checksum must never be applied.
 #[test]
 fn a_command_that_rotted_in_the_log_is_not_applied() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
@@ -483,25 +484,26 @@ fn a_command_that_rotted_in_the_log_is_not_applied() {
         apply: Apply::Entries(vec![[rotten].into()]),
         waiters: VecDeque::new(),
     });
-    let ended = applier.run(work).map(|_| ()).expect_err("it is refused");
+    let ended = applier.run(work).map(|_| ()).expect_err("corrupt command should be rejected");
     assert!(matches!(ended, StopReason::Storage(_)), "{ended}");
     let text = ended.to_string();
-    assert!(text.contains("at 1@1 is not what was proposed"), "{text}");
+    assert!(text.contains("at 1@1 does not match its checksum"), "{text}");
 }
 
-/// The snapshot may hold what the read must see, and nobody installs it any more.
+/// The read may depend on the snapshot, which is never installed during shutdown.
 #[test]
 fn a_read_behind_a_snapshot_is_not_served_at_the_end() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
     let [(before, served), (behind, dropped)] = [read(), read()];
     let install = ApplyWork::Install(Base::default());
     let works = [ApplyWork::Read(before), install, ApplyWork::Read(behind)];
-    applier.finish(works, || false).expect("nothing can fail");
+    applier.finish(works, || false).expect("shutdown should succeed");
     assert_eq!(served.wait(), Ok(0));
     assert_eq!(dropped.wait(), Err(ReadError::Stopped));
 }
 
-/// A straggler that reads its log back receives a snapshot, and the log begins after that from then on.
+/// A lagging replica that is applying from its stored log receives a snapshot, which resets the
+/// log.
 #[test]
 fn a_snapshot_may_overtake_the_applier() {
     let (mut storage, at) = (MemoryStorage::new(), Position::new(9, 1));
@@ -516,10 +518,10 @@ fn a_snapshot_may_overtake_the_applier() {
         base: Some(Box::new(base.clone())),
         entries: [].into(),
     }]);
-    written.expect("memory takes it");
+    written.expect("writing to memory should succeed");
     let (sessions, view) = (Sessions::default().to_bytes(), Vec::new());
     let saved = crate::storage::save(&storage, &base, &mut FullSnapshot { sessions, view });
-    saved.expect("memory takes it");
+    saved.expect("writing to memory should succeed");
     let (answer, pending) = Answer::new();
     let waiter = (2, Waiter::Response(answer));
     let (task, seen) = read();
@@ -535,13 +537,13 @@ fn a_snapshot_may_overtake_the_applier() {
         ApplyWork::Read(task),
         ApplyWork::Install(base),
     ] {
-        applier.run(work).map(|_| ()).expect("it goes on");
+        applier.run(work).map(|_| ()).expect("applier should continue");
     }
     assert_eq!(
         pending.wait(),
         Err(ProposeError::Unknown(UnknownCause::Snapshot))
     );
-    assert_eq!(seen.wait(), Ok(9), "not before");
+    assert_eq!(seen.wait(), Ok(9), "the read should wait for the snapshot");
     assert_eq!(applier.applied(), at);
 }
 
@@ -556,18 +558,18 @@ fn entries_below_an_installed_snapshot_are_not_exported() {
         base: None,
         entries: [entry(Position::new(1, 1))].into(),
     }]);
-    written.expect("memory takes it");
+    written.expect("writing to memory should succeed");
     let base = Base {
         position: Position::new(1, 2),
         ..Base::default()
     };
     let (sessions, view) = (Sessions::default().to_bytes(), Vec::new());
     let saved = crate::storage::save(&storage, &base, &mut FullSnapshot { sessions, view });
-    saved.expect("memory takes it");
+    saved.expect("writing to memory should succeed");
     applier
         .run(ApplyWork::Install(base))
         .map(drop)
-        .expect("it is intact");
+        .expect("snapshot should install");
     let exported = applier.applied_entries(1, 1, 1);
     assert!(
         matches!(exported, Err(crate::error::StorageError::Compacted(_))),
@@ -575,13 +577,13 @@ fn entries_below_an_installed_snapshot_are_not_exported() {
     );
 }
 
-/// Looks up how far the state machine is when it is woken.
-struct Look {
+/// A waker that records the applied index when it is woken.
+struct WakeProbe {
     shown: Arc<AtomicU64>,
     seen: AtomicU64,
 }
 
-impl Wake for Look {
+impl Wake for WakeProbe {
     fn wake(self: Arc<Self>) {
         let applied = self.shown.load(Ordering::SeqCst);
         self.seen.store(applied, Ordering::SeqCst);
@@ -591,7 +593,7 @@ impl Wake for Look {
 #[test]
 fn whoever_is_answered_finds_its_command_applied_in_the_status() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
-    let look = Arc::new(Look {
+    let look = Arc::new(WakeProbe {
         shown: applier.shown(),
         seen: AtomicU64::new(0),
     });
@@ -604,7 +606,7 @@ fn whoever_is_answered_finds_its_command_applied_in_the_status() {
         apply: Apply::Entries(vec![[entry(at)].into()]),
         waiters: [(at.index, Waiter::Response(answer))].into(),
     });
-    applier.run(work).map(drop).expect("it is applied");
+    applier.run(work).map(drop).expect("batch should apply");
     assert_eq!(look.seen.load(Ordering::SeqCst), 1);
 }
 

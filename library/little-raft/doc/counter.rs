@@ -1,4 +1,4 @@
-// A single replica of a counter in memory, for doctests.
+// A single in-memory replica of a counter, for doctests.
 
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Counter(u64);

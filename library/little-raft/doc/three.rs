@@ -14,6 +14,6 @@ fn three(hub: &MemoryCluster) -> [Replica<Counter>; 3] {
             .storage(MemoryStorage::new())
             .cluster(hub.link(id))
             .start(Counter::default)
-            .expect("the replica starts")
+            .expect("replica should start")
     })
 }

@@ -1,5 +1,7 @@
-//! From a description to a running replica. `checks.rs` finds what contradicts itself, `joining.rs` asks the group
-//! to join, `healing.rs` starts a member that has lost data, and `supervisor.rs` restarts it after a repair.
+//! Configures and starts a replica.
+//!
+//! `checks.rs` validates the settings, `joining.rs` joins an existing cluster, `healing.rs` starts
+//! a member that has lost data, and `supervisor.rs` restarts the replica after a repair.
 
 mod checks;
 mod cluster;
@@ -43,36 +45,41 @@ use little_raft_engine::storage::Storage;
 use little_raft_engine::{ApplierConfig, EngineConfig};
 
 impl<M: RawStateMachine> Replica<M> {
-    /// Returns a builder for the replica with this id, which is unique in its cluster and not 0.
+    /// Returns a builder for the replica with the given id, which must be nonzero and unique within
+    /// the cluster.
     pub fn builder(id: impl Into<ReplicaId>) -> Builder<M> {
         Builder::new(id.into())
     }
 }
 
-/// Configures and starts a [`Replica`]. Every setting has a default, except that a replica needs
-/// either [`members`](Self::members) or [`join`](Self::join).
-#[must_use = "nothing runs before `start`"]
+/// A builder that configures and starts a [`Replica`].
+///
+/// Either [`members`](Self::members) or [`join`](Self::join) is required. All other settings have
+/// defaults.
+#[must_use = "a builder does nothing until `start` is called"]
 pub struct Builder<M> {
     id: ReplicaId,
     members: Vec<Member>,
-    /// The members belong to a group to join, which may have other initial members.
+    /// Whether the replica joins an existing cluster, whose initial members may differ from
+    /// `members`.
     joins: bool,
     /// The addresses of members of the cluster to join.
     join_at: Vec<String>,
-    /// Where peers reach this replica, if it may be another address than the recorded one.
+    /// The advertised address, which may differ from the one in the membership.
     address: Option<String>,
     bootstrap: BootstrapOptions,
     options: Options,
     data_dir: Option<PathBuf>,
     healing_options: HealingOptions,
-    /// Derived from the other settings at the start.
+    /// The repair settings, derived from the other fields at startup.
     healing: Option<Healing>,
     layout: Option<Layout>,
-    /// Replaces the state machine's version when a diverged state is repaired.
+    /// The release that is compared instead of the state machine's version before a diverged state
+    /// is repaired.
     release: Option<String>,
     before_repair: Option<Box<dyn FnMut() + Send>>,
     interrupt: Interrupt,
-    /// Owns the custom cluster from the start on. `cluster` is then a link to it.
+    /// The owner of the custom transport after startup. `cluster` is then a link to it.
     relay: Option<Relay>,
     listen: Vec<String>,
     #[cfg(feature = "net")]
@@ -89,7 +96,7 @@ pub struct Builder<M> {
     machine: PhantomData<fn(M)>,
 }
 
-/// A piece of a snapshot.
+/// The default size of a snapshot chunk.
 const PIECE_BYTES: usize = 512 << 10;
 const PIECE_BYTES_MIN: usize = 1 << 10;
 
@@ -142,13 +149,15 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Joins the running cluster that has members at `addresses`, instead of bootstrapping one.
+    /// Joins the running cluster that has members at `addresses`, instead of bootstrapping a new
+    /// one.
     ///
-    /// At its first start, the replica requests to be added as a learner, and becomes a voter once
-    /// it has caught up. If [`change_members`](Replica::change_members) has already added its id,
-    /// it takes that place. `start` tries these addresses and those of any other
-    /// [`members`](Self::members) until the [`join_timeout`](BootstrapOptions::join_timeout),
-    /// unless the cluster rejects the replica. Later starts find the members in the storage.
+    /// On its first start, the replica requests to be added as a learner, and it is promoted to
+    /// voter once it has caught up. If [`change_members`](Replica::change_members) has already
+    /// added its id, it starts as that member. `start` tries `addresses` and the addresses of any
+    /// other [`members`](Self::members) until the cluster accepts or rejects the replica, or until
+    /// the [`join_timeout`](BootstrapOptions::join_timeout) expires. Later starts read the
+    /// membership from storage.
     ///
     /// The replica's own address comes from [`address`](Self::address), or else from its entry in
     /// `members`. A custom transport must implement [`Cluster::request`]. See also
@@ -171,12 +180,13 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Sets the address at which the other replicas reach this one, a `host:port` for TCP. Defaults
-    /// to its address in the membership.
+    /// Sets the address that this replica advertises to its peers, which is a `host:port` for TCP.
+    /// Defaults to its address in the membership.
     ///
-    /// With TCP, a replica may also restart at a new address. Its peers use that as soon as it
-    /// responds there, and the cluster records it once the old address has been silent for ten
-    /// election timeouts. Leave the list of initial [`members`](Self::members) unchanged.
+    /// With TCP, a replica can restart at a new address. Its peers switch to the new address as
+    /// soon as the replica responds there, and the cluster updates the membership once the old
+    /// address has been unresponsive for ten election timeouts. Leave the list of initial
+    /// [`members`](Self::members) unchanged.
     pub fn address(mut self, address: impl Into<String>) -> Self {
         self.address = Some(address.into());
         self
@@ -196,8 +206,8 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Enables mutual TLS on the built-in transport. Either all replicas use TLS or none do. It
-    /// requires the feature `tls`.
+    /// Enables mutual TLS on the built-in transport. Either all replicas must use TLS, or none.
+    /// Requires the `tls` feature.
     ///
     /// ```no_run
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -258,17 +268,17 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Talks through a cluster of your own.
+    /// Uses a custom transport instead of the built-in TCP transport. See [`Cluster`].
     pub fn cluster(mut self, cluster: impl Cluster) -> Self {
         self.cluster = Some(Arc::new(cluster));
         self
     }
 
-    /// Calls `listener` for each [`Event`], for example to export metrics. All but the most frequent
-    /// events are also logged.
+    /// Calls `listener` for each [`Event`], for example to export metrics. All but the most
+    /// frequent events are also logged.
     ///
-    /// The listener runs on the replica's own threads, possibly concurrently, so it must be quick.
-    /// A panic in it stops the replica.
+    /// The listener runs on the replica's internal threads, possibly concurrently, so it must not
+    /// block. If it panics, the replica stops.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -293,15 +303,15 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Starts the replica with a state machine that lives in memory.
+    /// Starts the replica with an in-memory state machine.
     ///
     /// `factory` returns the initial state, which must be the same on all replicas. The library
     /// then restores the latest snapshot and replays the log. It calls `factory` again after a
     /// repair.
     ///
     /// # Errors
-    /// If the settings are invalid or contradict the data directory, or if the storage, the
-    /// transport or the state machine fails.
+    /// Returns an error if the settings are invalid or do not match the data directory, or if the
+    /// storage, the transport or the state machine fails.
     pub fn start(
         self,
         mut factory: impl FnMut() -> M + Send + 'static,
@@ -320,11 +330,11 @@ impl<M: RawStateMachine> Builder<M> {
     /// replica. Any other error leaves the directory untouched.
     ///
     /// `open` is also called after each [repair](Self::healing) of a running replica, once the
-    /// previous state machine has been dropped. Nothing else may keep its files open.
+    /// previous state machine has been dropped. No other code may keep the state's files open.
     ///
     /// # Errors
-    /// As for [`start`](Self::start), and those of `open`. With a custom
-    /// [`storage`](Self::storage), [`data_dir`](Self::data_dir) has no default and must be set.
+    /// Returns the same errors as [`start`](Self::start), and any error from `open`. With a custom
+    /// [`storage`](Self::storage), it also fails if [`data_dir`](Self::data_dir) is not set.
     pub fn start_durable(
         self,
         mut open: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
@@ -355,7 +365,7 @@ impl<M: RawStateMachine> Builder<M> {
         Supervisor::start(self, Box::new(factory))
     }
 
-    /// Opens the storage and starts the threads, at the first start and after each repair.
+    /// Opens the storage and starts the threads. Called at startup and after each repair.
     fn start_runtime(&mut self, mut machine: M) -> Result<Started<M>, StartError> {
         let record = self.record_keeper();
         let notes = self
@@ -367,8 +377,8 @@ impl<M: RawStateMachine> Builder<M> {
         if is_recovered && bootstrap.initial_members != identity.initial_members {
             let (id, cluster) = (self.id, identity.cluster);
             tracing::warn!(
-                "replica {id} is of cluster {cluster:016x}, which was recovered or restored; the members given are those of \
-                 before, and the recorded ones count"
+                "replica {id} belongs to cluster {cluster:016x}, which was recovered or restored; \
+                 ignoring the configured members in favor of the stored membership"
             );
         }
         #[cfg_attr(not(feature = "internals"), expect(unused_mut))]
@@ -401,7 +411,8 @@ impl<M: RawStateMachine> Builder<M> {
         })
     }
 
-    /// How large a piece of a snapshot is: small enough that a slow transfer is not taken for one that has stopped.
+    /// Returns the snapshot chunk size, which is small enough that a rate-limited transfer is not
+    /// mistaken for a stalled one.
     fn piece_bytes(&self, message_bytes_max: usize) -> usize {
         let in_a_tenth_of_a_second = |rate: u64| (rate / 10) as usize;
         let rate = self.engine.snapshot_rate;
@@ -410,7 +421,7 @@ impl<M: RawStateMachine> Builder<M> {
         piece_bytes.min(message_bytes_max / 2)
     }
 
-    /// Returns the cluster and the initial members that the description stands for.
+    /// Returns the cluster id and the initial members according to the settings.
     fn described_cluster(&self, storage: &dyn Storage) -> Result<(u64, Vec<Member>), StartError> {
         Ok(match self.joins {
             true => (self.cluster_to_join(storage)?, Vec::new()),
@@ -418,9 +429,10 @@ impl<M: RawStateMachine> Builder<M> {
         })
     }
 
-    /// A directory keeps the spelling of its first start.
+    /// Returns the id and initial members of the cluster to bootstrap. If the stored identity is
+    /// equivalent to the settings, its spelling of the addresses is kept.
     fn cluster_to_found(&self, storage: &dyn Storage) -> (u64, Vec<Member>) {
-        // If it can't be read, opening the storage says so, and why.
+        // A read error is reported later, when the storage is opened.
         let recorded = storage.identity().ok().flatten();
         match recorded.filter(|stored| is_bootstrapped_by(stored, &self.bootstrap.token, &self.members)) {
             Some(identity) => (identity.cluster, identity.initial_members),
@@ -454,7 +466,7 @@ impl<M: RawStateMachine> Builder<M> {
         config
     }
 
-    /// Returns the keeper of this replica's record, if it has one.
+    /// Returns the flight recorder's writer, if recording is enabled.
     fn record_keeper(&self) -> Option<RecordKeeper> {
         #[cfg(feature = "recorder")]
         if self.options.recorder_bytes > 0 && self.has_data_dir() {
@@ -499,7 +511,7 @@ impl Builder<Witness> {
     /// Starts the replica as a [`Witness`], without a state machine.
     ///
     /// # Errors
-    /// As for [`start`](Self::start).
+    /// Returns the same errors as [`start`](Self::start).
     pub fn start_witness(self) -> Result<Replica<Witness>, StartError> {
         self.launch(|_| Ok(Witness(())))
     }
@@ -508,10 +520,10 @@ impl Builder<Witness> {
 /// Hooks for this project's own binaries and tests.
 #[cfg(feature = "internals")]
 impl<M: RawStateMachine> Builder<M> {
-    /// Starts a state machine of any kind, such as the simulator's wrappers.
+    /// Starts the replica with a state machine of any kind, such as the simulator's wrappers.
     ///
     /// # Errors
-    /// As for [`start`](Self::start).
+    /// Returns the same errors as [`start`](Self::start).
     pub fn start_any(
         self,
         mut factory: impl FnMut() -> M + Send + 'static,
@@ -519,9 +531,10 @@ impl<M: RawStateMachine> Builder<M> {
         self.launch(move |_| Ok(factory()))
     }
 
-    /// Uses `dir` as the member's directory, of which [`data_dir`](Self::data_dir) is then a part.
-    /// The factory receives `dir` itself, which the library does not create, and a repair of the
-    /// state moves the paths in `state` aside, in that order.
+    /// Uses `dir` as the member's top-level directory, which contains [`data_dir`](Self::data_dir).
+    ///
+    /// The factory receives `dir` itself, which the library does not create. A repair of the state
+    /// moves the paths in `state` aside, in the given order.
     pub fn layout(
         mut self,
         dir: impl Into<PathBuf>,
@@ -532,8 +545,8 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Gives up a diverged state only if a majority runs this release of the binary, instead of the
-    /// same [`VERSION`](RawStateMachine::VERSION) of the state machine.
+    /// Discards a diverged state only if a majority runs this release of the binary. By default,
+    /// the state machine's [`VERSION`](RawStateMachine::VERSION) is compared instead.
     pub fn release(mut self, release: impl Into<String>) -> Self {
         self.release = Some(release.into());
         self
@@ -546,19 +559,20 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Lets `partition` disconnect the replica from its cluster.
+    /// Routes the replica's messages through `partition`, so that a test can disconnect it.
     pub fn partition(mut self, partition: &Partition) -> Self {
         self.partition = Some(partition.clone());
         self
     }
 
-    /// Limits the log that is held for a follower that is catching up. Defaults to 1 GiB.
+    /// Limits the size of the log that is retained for a follower that is catching up. Defaults to
+    /// 1 GiB.
     pub fn held_log_max(mut self, bytes: u64) -> Self {
         self.engine.held_bytes_max = bytes;
         self
     }
 
-    /// Changes the settings of the algorithm.
+    /// Modifies the configuration of the Raft core.
     pub fn adjust(mut self, adjust: impl Fn(&mut Config) + Send + 'static) -> Self {
         self.adjust = Some(Box::new(adjust));
         self

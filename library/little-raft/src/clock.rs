@@ -1,10 +1,11 @@
-//! The clocks that a replica goes by.
+//! The monotonic and wall clocks.
 
 use std::time::SystemTime;
 
 use little_raft_core::Now;
 
-/// The monotonic clock starts at an hour, not at zero: the algorithm looks back by some timeouts.
+/// The initial value of the monotonic clock. It is one hour rather than zero, because the algorithm
+/// subtracts timeouts from the current time.
 const BEGINNING: u64 = 3_600_000_000_000;
 
 /// Reads both clocks.
@@ -16,15 +17,15 @@ pub fn now() -> Now {
     }
 }
 
-/// Nanoseconds since some moment; never goes back. Time counts while the machine is suspended, too: promises of other
-/// replicas end meanwhile (rule 8), and `Instant` would not notice.
+/// Returns monotonic time in nanoseconds. Unlike `Instant`, it advances while the host is
+/// suspended, because leases expire on the other replicas during that time.
 #[cfg(target_os = "linux")]
 pub(crate) fn monotonic() -> u64 {
     let since_boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     BEGINNING + since_boot.tv_sec as u64 * 1_000_000_000 + since_boot.tv_nsec as u64
 }
 
-/// Nanoseconds since some moment; never goes back.
+/// Returns monotonic time in nanoseconds.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn monotonic() -> u64 {
     static ORIGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();

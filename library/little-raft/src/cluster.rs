@@ -1,4 +1,4 @@
-//! The members of a cluster, and the transport between them.
+//! Cluster membership and transports.
 
 pub use little_raft_core::message::Class;
 pub use little_raft_core::{Codec, Member, Membership, Message, ReplicaId, Role};

@@ -1,4 +1,4 @@
-//! The encoding of a command before it is proposed.
+//! Encodes commands before they are proposed.
 
 use std::io;
 
@@ -6,10 +6,10 @@ use bytes::Bytes;
 use little_raft_core::codec_struct;
 use little_raft_engine::raw::RawStateMachine;
 
-/// A command as the binary that created it has encoded it.
+/// A command as encoded by the binary that created it.
 ///
-/// It reaches the log unchanged. Another binary might drop fields that it does not know, and
-/// encoding a command again could change the checksum by which a session recognizes a retry.
+/// The bytes reach the log unchanged. If another binary encoded the command again, it might drop
+/// unknown fields or change the checksum by which a session recognizes a retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EncodedCommand {
     pub(crate) bytes: Bytes,

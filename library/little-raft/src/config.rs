@@ -1,4 +1,4 @@
-//! The settings of a [`Builder`](crate::Builder).
+//! Settings for a [`Builder`](crate::Builder).
 
 pub use little_raft_core::Timing;
 #[cfg(feature = "tls")]

@@ -1,4 +1,4 @@
-//! The errors of each operation.
+//! Error types.
 
 pub use little_raft_engine::error::ClientError;
 pub use little_raft_engine::error::{

@@ -10,10 +10,10 @@ use little_raft_engine::raw::{RawStateMachine, Snapshot};
 
 use crate::replica::Replica;
 
-/// A view of a state machine, together with the library's own state.
+/// A snapshot of a state machine, together with the library's own state.
 #[derive(Debug)]
 pub struct ExportedSnapshot<V> {
-    /// The last entry that it covers.
+    /// The last entry that the snapshot covers.
     pub position: Position,
     full: FullSnapshot<V>,
 }
@@ -28,7 +28,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns a snapshot of the applied state, for the caller to write out.
     ///
     /// # Errors
-    /// If the state machine fails, or the replica has stopped.
+    /// Returns an error if the state machine fails or the replica has stopped.
     pub fn export_snapshot(&self) -> Pending<ExportedSnapshot<M::Snapshot>, ReadError> {
         self.runtime().export(|applier| {
             let full = applier.snapshot();
@@ -38,10 +38,12 @@ impl<M: RawStateMachine> Replica<M> {
         })
     }
 
-    /// Returns about `bytes_max` bytes of applied entries from index `first` on, possibly none.
+    /// Returns about `bytes_max` bytes of applied entries, starting at index `first`. The result
+    /// may be empty.
     ///
     /// # Errors
-    /// If the log no longer has the first entry or cannot be read, or the replica has stopped.
+    /// Returns an error if the first entry has been compacted, the log cannot be read, or the
+    /// replica has stopped.
     pub fn export_entries(&self, first: u64, bytes_max: usize) -> Pending<Vec<Entry>, ReadError> {
         self.runtime()
             .applied_entries(first, bytes_max, |_, entries| entries)

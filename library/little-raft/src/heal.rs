@@ -1,14 +1,15 @@
-//! A member that has lost data becomes whole again by itself, from the others.
+//! Self-healing: a member that has lost data restores it from the other members.
 //!
-//! - An **empty** member asks its leader to renew it (`core/src/standing/renewal.rs`). A mark beside its data directory tells that it is no
-//!   new member, so it never begins a group without the others (`heal/mark.rs`).
-//! - A member that finds **a damaged log** at its start asks the group to go on without its data. Only after the commit does it move that
-//!   data aside. It then starts empty (`heal/repair.rs`).
-//! - A member that finds **a damaged state or snapshot** keeps its log and its vote. It fetches a snapshot from any other member, and needs no
-//!   majority for that (`heal/fetch.rs`).
+//! - An **empty** member requests re-admission from the leader (`core/src/standing/renewal.rs`).
+//!   The member file next to its data directory shows that it is not a new member, so it never
+//!   bootstraps a cluster without the others (`heal/mark.rs`).
+//! - A member with **a corrupt log** requests that the cluster stop counting on its data. Once that
+//!   is committed, it moves the data aside and starts empty (`heal/repair.rs`).
+//! - A member with **a corrupt state or snapshot** keeps its log and its vote. It fetches a
+//!   snapshot from any other member, which does not require a majority (`heal/fetch.rs`).
 //!
-//! `builder/supervisor.rs` runs these repairs, both at startup and when a running replica finds
-//! corruption. `runtime/scrub.rs` scans for it once a week.
+//! `builder/supervisor.rs` runs these repairs, both at startup and when a running replica detects
+//! corruption. `runtime/scrub.rs` scans for corruption once a week.
 
 mod damage;
 #[cfg(feature = "wal")]
@@ -37,7 +38,7 @@ use crate::options::HealingOptions;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The paths and settings with which a member is repaired.
+/// The paths and settings for repairing a member.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Healing {
@@ -49,12 +50,13 @@ pub struct Healing {
     pub(crate) version: String,
     #[cfg(feature = "net")]
     pub(crate) tls: Option<Tls>,
-    /// The transport for requests to the other members. Without one, they are dialed over TCP.
+    /// The transport for requests to the other members. If it is `None`, they are dialed over TCP.
     pub(crate) cluster: Option<std::sync::Arc<dyn crate::transport::Cluster>>,
 }
 
 impl Healing {
-    /// The defaults for a member whose data is in `dir`. Its mark is `DIR.member`, beside that directory.
+    /// Creates the default settings for a member whose data is in `dir`. The member file is
+    /// `DIR.member`, next to that directory.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         let dir = dir.into();
         Self {
@@ -70,13 +72,15 @@ impl Healing {
         }
     }
 
-    /// The replica's own [`data_dir`](crate::Builder::data_dir), if it is a folder within the member's directory.
+    /// Sets the replica's [`data_dir`](crate::Builder::data_dir), if it is a subdirectory of the
+    /// member's directory.
     pub fn log_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.log_dir = dir.into();
         self
     }
 
-    /// Names a file or folder of a durable state machine, on the same file system as the log. It is moved aside if the state is damaged.
+    /// Adds a file or directory of a durable state machine, which is moved aside if the state is
+    /// corrupt. It must be on the same file system as the log.
     pub fn state(mut self, path: impl Into<PathBuf>) -> Self {
         self.state.push(path.into());
         self
@@ -88,17 +92,18 @@ impl Healing {
         self
     }
 
-    /// The version of your state machine; default: empty. A state that differs is only given up for that of a majority with the same
-    /// version.
+    /// Sets the version of the state machine, which is empty by default. A diverged state is
+    /// discarded only if a majority runs the same version.
     pub fn version(mut self, version: impl Into<String>) -> Self {
         self.version = version.into();
         self
     }
 
-    /// Returns the member that has lived in this directory by its mark, if its group had others.
+    /// Returns the identity in the member file, if there is one and its cluster had other members.
     ///
     /// # Errors
-    /// If the directory was a mounted volume, and is none now. Call this before your state machine creates files there.
+    /// Returns an error if the directory used to be a mounted volume and no longer is. Call this
+    /// before the state machine creates files there.
     #[cfg(feature = "internals")]
     pub fn former_member(
         &self,
@@ -107,7 +112,7 @@ impl Healing {
     }
 }
 
-/// Without the built-in storage, a member that doesn't run can't ask the others.
+/// Without the built-in storage, a stopped member cannot contact the others.
 #[cfg(not(feature = "wal"))]
 impl Healing {
     pub(crate) fn is_group_up(&self, _: &mark::Mark) -> bool {
@@ -119,12 +124,12 @@ impl Healing {
     }
 }
 
-/// Lets the next reads of this file come from the disk, and not from the system's memory. Only Linux can do that. A file that can't be
-/// opened stays as it is.
+/// Evicts a file from the page cache, so that later reads come from the disk. Does nothing if the
+/// file cannot be opened, or on systems other than Linux.
 pub fn drop_from_page_cache(path: &Path) {
     #[cfg(target_os = "linux")]
     if let Ok(file) = std::fs::File::open(path) {
-        // Without it, damage is found later.
+        // A failure only delays the detection of corruption.
         let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
     }
     #[cfg(not(target_os = "linux"))]

@@ -1,4 +1,4 @@
-//! Work that only the leader performs.
+//! Support for tasks that run only on the leader.
 
 use std::fmt;
 
@@ -33,11 +33,11 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If the replica stops first. There is no timeout.
+    /// Returns the stop reason if the replica stops first. There is no timeout.
     pub fn leadership(&self) -> Pending<Leadership<M>, StopReason> {
         let replica = self.clone();
         self.runtime().status.when(move |status: &Status| {
-            // A leader starts its term with an empty entry, which follows all earlier ones (Raft §8).
+            // A leader's first entry is a no-op that follows all earlier entries (Raft §8).
             let is_ready = status.state == State::Leader && status.applied_term == status.term;
             is_ready.then(|| Leadership {
                 replica: replica.clone(),
@@ -49,11 +49,12 @@ impl<M: RawStateMachine> Replica<M> {
 
 /// One term of a replica's leadership, returned by [`Replica::leadership`].
 ///
-/// A partitioned or paused leader learns late that it was replaced, so two replicas can briefly
-/// both hold a `Leadership`. Commands from [`propose`](Self::propose) are safe regardless. To
-/// protect an external system, pass it [`term`](Self::term) as a fencing token.
+/// A partitioned or paused leader does not immediately detect that it has been replaced, so two
+/// replicas can briefly hold a `Leadership` at the same time. Commands from
+/// [`propose`](Self::propose) are safe regardless. To protect an external system, use
+/// [`term`](Self::term) as a fencing token.
 ///
-/// Like a clone of the [`Replica`], it keeps the replica running.
+/// Like a clone of the [`Replica`], a `Leadership` keeps the replica running.
 pub struct Leadership<M: RawStateMachine> {
     replica: Replica<M>,
     term: u64,
@@ -68,7 +69,7 @@ impl<M: RawStateMachine> Leadership<M> {
     /// Waits until the replica is no longer the leader of this term.
     ///
     /// # Errors
-    /// If the replica has stopped.
+    /// Returns the stop reason if the replica has stopped.
     pub fn lost(&self) -> Pending<(), StopReason> {
         let term = self.term;
         self.replica.runtime().status.when(move |status: &Status| {
@@ -77,12 +78,12 @@ impl<M: RawStateMachine> Leadership<M> {
         })
     }
 
-    /// Proposes a command that can only be appended in this term, and so is never applied after a
-    /// command of a later leader.
+    /// Proposes a command that can only be appended in this term, and is therefore never applied
+    /// after a command of a later leader.
     ///
     /// # Errors
-    /// [`ProposeError::OtherTerm`] if another leader was elected, and those of
-    /// [`Replica::propose`].
+    /// Returns [`ProposeError::OtherTerm`] if another leader has been elected. Otherwise, the
+    /// errors are the same as for [`Replica::propose`].
     pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
         let options = ProposeOptions::new().in_term(self.term);
         self.replica.propose_for_response(&command, options)

@@ -1,7 +1,7 @@
 //! Replicate a state machine across hosts with the Raft consensus algorithm.
 //!
 //! Implement [`StateMachine`] for your data, start a [`Replica`] in each of three processes, and
-//! send commands to any of them. Besides `littleraft`, you need `serde` with the feature `derive`.
+//! send commands to any of them. Besides `littleraft`, you need `serde` with the `derive` feature.
 //!
 //! ```no_run
 //! use little_raft::{Context, Replica, StateMachine};
@@ -57,8 +57,8 @@
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
 //! | Replace TCP or the write-ahead log | [`Cluster`], [`storage::Storage`] |
 //!
-//! The tutorial in the repository, `docs/tutorials/service.md`, builds an HTTP service that uses the
-//! first four.
+//! For a complete HTTP service with timers, a leader-only task, a subscription and a rolling
+//! upgrade, see the tutorial in the repository at `docs/tutorials/service.md`.
 //!
 //! # Cargo features
 //!
@@ -69,8 +69,15 @@
 //!
 //! # Related crates
 //!
-//! `littleraft-tools` has the offline tools, such as quorum-loss recovery. `littleraft-archive`
-//! adds point-in-time recovery, and `littleraft-sim` tests a state machine under simulated faults.
+//! - `littleraft-tools`: offline tools, such as quorum-loss recovery.
+//! - `littleraft-archive`: continuous archiving and point-in-time recovery.
+//! - `littleraft-sim`: a simulator that tests a state machine under injected faults.
+//!
+//! # Reading the source
+//!
+//! The Raft algorithm is in `littleraft-core`. `littleraft-engine` tracks pending requests and
+//! drives the state machine. This crate adds the public API and the threads: start with
+//! `replica.rs` and `builder.rs`, and then read `runtime/mod.rs`.
 
 pub mod cluster;
 pub mod config;

@@ -12,12 +12,12 @@ use crate::runtime::Runtime;
 
 /// A replica's current runtime, which a repair replaces, and its final stop.
 pub(crate) struct Lifecycle<M: RawStateMachine> {
-    /// Most replicas are never repaired, and reach their runtime without a lock.
+    /// The initial runtime. Most replicas are never repaired, so it is accessible without a lock.
     first: Arc<Runtime<M>>,
     latest: OnceLock<Mutex<Arc<Runtime<M>>>>,
-    /// Set once the replica is asked to stop.
+    /// Set when a stop is requested.
     interrupt: Interrupt,
-    /// The callers of `stop`, or `None` once everything is released.
+    /// The pending `stop` calls, or `None` once all resources are released.
     waiters: Mutex<Option<Vec<Answer<(), StopReason>>>>,
 }
 
@@ -31,7 +31,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
         }
     }
 
-    /// Returns the current runtime. During a repair, that is the one that has ended.
+    /// Returns the current runtime. During a repair, this is the runtime that has ended.
     pub(crate) fn runtime(&self) -> Cow<'_, Arc<Runtime<M>>> {
         match self.latest.get() {
             None => Cow::Borrowed(&self.first),
@@ -39,7 +39,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
         }
     }
 
-    /// Continues with a new runtime after a repair.
+    /// Switches to a new runtime after a repair.
     pub(crate) fn replace(&self, next: &Arc<Runtime<M>>) {
         let previous = self.runtime().into_owned();
         next.status.continue_revisions(&previous.status);
@@ -68,7 +68,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
         pending
     }
 
-    /// Reports that the replica has stopped for good, and has released all its resources.
+    /// Reports that the replica has stopped permanently and released all its resources.
     pub(crate) fn finish(&self) {
         let waiters = lock(&self.waiters).take();
         for answer in waiters.into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! How a group's members are changed.
+//! Membership changes.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use little_raft_engine::error::MembersError;
 /// # }
 /// ```
 #[derive(Clone, Debug)]
-#[must_use = "nothing changes before it is given to a replica"]
+#[must_use = "a change does nothing until it is passed to `change_members`"]
 pub struct MemberChange {
     pub(crate) changes: Vec<Change>,
     pub(crate) expecting: Option<u64>,
@@ -47,11 +47,11 @@ impl MemberChange {
         }
     }
 
-    /// Adds a voter. It starts as a learner, and is promoted once it has caught up.
+    /// Adds a voter. The member starts as a learner, and is promoted once it has caught up.
     ///
-    /// If the change times out before that, the member remains a learner and is still promoted
-    /// later, unless it is removed. It needs an unused id and an empty data directory. A replica
-    /// that starts with [`Builder::join`](crate::Builder::join) adds itself.
+    /// If the change times out first, the member remains a learner and is still promoted later,
+    /// unless it is removed. The new member needs an unused id and an empty data directory. A
+    /// replica that starts with [`Builder::join`](crate::Builder::join) adds itself.
     pub fn add(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         self.join(id, address, Role::Voter, false)
     }
@@ -124,7 +124,7 @@ impl MemberChange {
         self.with(Change::SetPriority(id.into(), priority))
     }
 
-    /// All replicas use these timeouts from now on, also those that are added later.
+    /// Sets the timeouts of all replicas, including those that are added later.
     pub(crate) fn set_timing(self, timing: Timing) -> Self {
         self.with(Change::SetTiming(timing))
     }
@@ -181,7 +181,8 @@ impl MemberChange {
             .once_committed()
     }
 
-    /// Finds errors that no replica needs to be asked about. The built-in cluster knows members by `host:port`.
+    /// Checks for errors that can be detected locally. If `are_hosts` is set, addresses must have
+    /// the form `host:port`.
     pub(crate) fn check(&self, are_hosts: bool) -> Result<(), MembersError> {
         if self.changes.is_empty() {
             return Err(MembersError::Empty);

@@ -1,4 +1,4 @@
-//! The settings that most applications leave at their defaults.
+//! Settings that most applications leave at their defaults.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -13,22 +13,23 @@ pub struct Options {
     /// The timeout of proposals and reads. Defaults to 5 s.
     pub timeout: Duration,
 
-    /// A snapshot is taken when the log has grown by the size of the last snapshot, clamped to this
-    /// range of bytes. Defaults to 16 MiB to 1 GiB. Durable state machines ignore it.
+    /// The log growth that triggers a snapshot, in bytes. The threshold is the size of the last
+    /// snapshot, clamped to this range. Defaults to 16 MiB to 1 GiB. Durable state machines ignore
+    /// it.
     pub snapshot_bytes: RangeInclusive<usize>,
-    /// A snapshot is also taken after this many entries. Defaults to no limit. Durable state
-    /// machines ignore it.
+    /// The number of entries that triggers a snapshot, regardless of their size. Defaults to no
+    /// limit. Durable state machines ignore it.
     pub snapshot_entries: u64,
     /// The total rate at which snapshots are sent, in bytes per second. Defaults to no limit.
     pub snapshot_rate: Option<u64>,
 
-    /// How many applied entries the log retains for lagging replicas and subscribers, subject to
-    /// [`retained_bytes`](Self::retained_bytes).
+    /// The number of applied entries that the log retains for lagging replicas and subscribers,
+    /// subject to [`retained_bytes`](Self::retained_bytes).
     ///
-    /// If neither is set, a state machine in memory retains the log since its previous snapshot,
-    /// and a durable one retains 10,000 entries or 64 MiB, whichever is less.
+    /// If neither is set, the log of an in-memory state machine is retained back to the previous
+    /// snapshot, and the log of a durable one retains 10,000 entries or 64 MiB, whichever is less.
     pub retained_entries: Option<u64>,
-    /// How many bytes of applied entries the log retains, subject to
+    /// The total size of the applied entries that the log retains, in bytes, subject to
     /// [`retained_entries`](Self::retained_entries).
     pub retained_bytes: Option<u64>,
 
@@ -43,17 +44,19 @@ pub struct Options {
     /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
     pub digest_interval: Duration,
 
-    /// Enables lease reads, which the leader serves without a round of heartbeats (thesis §6.4.1).
-    /// This is the maximum duration of a lease. Off by default. Use the same value on all replicas.
+    /// The maximum duration of a read lease. Setting it enables lease reads, which the leader
+    /// serves without a round of heartbeats (Raft thesis §6.4.1). Defaults to `None`. Use the same
+    /// value on all replicas.
     ///
-    /// Leases are only safe if clocks keep to [`clock_drift`](Self::clock_drift), which does not
-    /// hold on virtual machines that may be paused.
+    /// Leases are safe only if clock drift stays within [`clock_drift`](Self::clock_drift), which
+    /// is not guaranteed on virtual machines that can be paused.
     pub lease_duration: Option<Duration>,
-    /// The most that two clocks can drift apart during one lease. Defaults to 10 ms.
+    /// The maximum drift between two clocks during one lease. Defaults to 10 ms.
     pub clock_drift: Duration,
 
-    /// The disk space of the flight recorder, in bytes. Defaults to 64 MiB, and 0 disables it. With
-    /// a custom storage, it also needs a [`data_dir`](crate::Builder::data_dir).
+    /// The disk space for the flight recorder, in bytes. Defaults to 64 MiB, and 0 disables the
+    /// recorder. With a custom storage, recording also requires a
+    /// [`data_dir`](crate::Builder::data_dir).
     #[cfg(feature = "recorder")]
     pub recorder_bytes: u64,
 }
@@ -111,12 +114,12 @@ impl Options {
     }
 }
 
-/// How a replica becomes a member at its first start. See
+/// Options for bootstrapping or joining a cluster. See
 /// [`Builder::bootstrap`](crate::Builder::bootstrap).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct BootstrapOptions {
-    /// Distinguishes clusters that have the same initial members. Use the same value on all
+    /// A token that distinguishes clusters with the same initial members. Use the same value on all
     /// replicas.
     pub token: String,
     /// The initial members that are [witnesses](crate::cluster::Witness). Use the same value on all
@@ -126,18 +129,18 @@ pub struct BootstrapOptions {
     /// after ten seconds. Set it if a host can lose both its data directory and the member file
     /// next to it, so that two such hosts cannot bootstrap a second cluster.
     pub wait_for_all: bool,
-    /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). A replica
-    /// refuses to join any other cluster.
+    /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). If it is
+    /// set, the replica does not join any other cluster.
     pub cluster_id: Option<u64>,
     /// How long a [joining](crate::Builder::join) replica retries. Defaults to 30 s. Each address
-    /// is tried at least once, and a round of attempts that has begun is completed.
+    /// is tried at least once, and a round of attempts is never cut short.
     pub join_timeout: Duration,
-    /// Joins a running cluster without requesting to be added. Add the replica with
+    /// Whether to join a running cluster without requesting to be added. Add the replica with
     /// [`change_members`](crate::Replica::change_members), before or after it starts.
     ///
-    /// At its first start, the replica only requests the cluster's id from the addresses in
-    /// [`join`](crate::Builder::join) and [`members`](crate::Builder::members). With
-    /// [`cluster_id`](Self::cluster_id), it sends no request at all.
+    /// On its first start, the replica only requests the cluster id from the addresses in
+    /// [`join`](crate::Builder::join) and [`members`](crate::Builder::members). If
+    /// [`cluster_id`](Self::cluster_id) is set, it sends no request at all.
     pub wait_to_be_added: bool,
 }
 
@@ -154,18 +157,18 @@ impl Default for BootstrapOptions {
     }
 }
 
-/// How a replica repairs lost or corrupt data. See [`Builder::healing`](crate::Builder::healing).
+/// Options for repairing lost or corrupt data. See [`Builder::healing`](crate::Builder::healing).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct HealingOptions {
-    /// Whether the replica repairs itself. Defaults to `true`. Otherwise corruption stops it, and
-    /// an operator has to replace it.
+    /// Whether the replica repairs itself. Defaults to `true`. If disabled, corruption stops the
+    /// replica, and an operator must replace it.
     pub enabled: bool,
-    /// How often corrupt data is moved aside within 24 hours before the replica stops instead.
+    /// The maximum number of repairs within 24 hours, after which the replica stops instead.
     /// Defaults to 3. Repeated repairs are delayed by up to a minute.
     pub repairs_per_day: u32,
-    /// The interval between scans of the log and the snapshots, which run at 10 MB/s and find
-    /// corruption early. Defaults to a week, and `Duration::MAX` disables them.
+    /// The interval between background scans of the log and the snapshots, which read at 10 MB/s
+    /// and detect corruption early. Defaults to a week, and `Duration::MAX` disables them.
     pub scrub_interval: Duration,
 }
 

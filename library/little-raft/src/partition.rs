@@ -1,4 +1,4 @@
-//! A network partition that a test can begin and end.
+//! A simulated network partition, for tests.
 
 use std::io;
 use std::sync::Arc;
@@ -12,31 +12,33 @@ use crate::transport::{Cluster, Deliver, Inbox};
 use little_raft_engine::error::Refused;
 use little_raft_engine::event::Event;
 
-/// A network partition between a replica and its group: see [`Builder::partition`](crate::Builder::partition).
+/// A simulated network partition between a replica and its peers. See
+/// [`Builder::partition`](crate::Builder::partition).
 ///
-/// At first the replica is connected. While it is cut off, every message to and from it is lost. Clients still reach the replica.
+/// The replica is initially connected. While it is partitioned, all Raft messages to and from it
+/// are dropped, but clients can still reach it.
 #[derive(Clone, Debug, Default)]
 pub struct Partition {
     is_cut_off: Arc<AtomicBool>,
 }
 
 impl Partition {
-    /// Cuts the replica off from its group.
+    /// Disconnects the replica from its peers.
     pub fn cut_off(&self) {
         self.is_cut_off.store(true, Ordering::Relaxed);
     }
 
-    /// Connects the replica again.
+    /// Reconnects the replica.
     pub fn heal(&self) {
         self.is_cut_off.store(false, Ordering::Relaxed);
     }
 
-    /// Whether the replica is cut off.
+    /// Returns whether the replica is partitioned.
     pub fn is_cut_off(&self) -> bool {
         self.is_cut_off.load(Ordering::Relaxed)
     }
 
-    /// Returns the same cluster behind this partition.
+    /// Wraps a transport, so that the partition applies to it.
     pub(crate) fn wrap(self, cluster: Arc<dyn Cluster>) -> Arc<dyn Cluster> {
         Arc::new(PartitionedCluster {
             partition: self,
@@ -45,7 +47,7 @@ impl Partition {
     }
 }
 
-/// A cluster whose outgoing messages pass a partition.
+/// A transport that drops outgoing messages during a partition.
 struct PartitionedCluster {
     partition: Partition,
     cluster: Arc<dyn Cluster>,
@@ -77,7 +79,7 @@ impl Cluster for PartitionedCluster {
     }
 }
 
-/// An inbox whose incoming messages pass a partition.
+/// An inbox that drops incoming messages during a partition.
 struct PartitionedInbox {
     partition: Partition,
     inbox: Inbox,

@@ -2,7 +2,8 @@
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 
-/// A random number, never zero. The standard library seeds each `RandomState` from the system's randomness.
+/// Returns a nonzero random number. The standard library seeds each `RandomState` from the
+/// operating system.
 pub fn random() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }

@@ -2,7 +2,7 @@
 //!
 //! Most applications only need [`StateMachine`](crate::StateMachine). Implement [`RawStateMachine`]
 //! to control the bytes in the log and in snapshots, and also [`DurableStateMachine`] if the state
-//! lives on disk.
+//! is stored on disk.
 
 pub use bytes::Bytes;
 pub use little_raft_core::{Position, Question};

@@ -1,4 +1,5 @@
-//! The files of a record: one for each piece. The oldest ones go.
+//! The flight recorder's files. A recording is split into numbered files, and the oldest ones are
+//! deleted.
 
 use std::io::{self, Error, ErrorKind};
 use std::iter;
@@ -12,37 +13,41 @@ use miniz_oxide::inflate::decompress_to_vec_with_limit;
 
 use little_raft_engine::Recording;
 
-/// The folder in the data directory of a replica.
+/// The recorder's subdirectory in the data directory.
 const FOLDER: &str = "record";
-/// Each file begins with this. Only the algorithm that has written a record can play it.
+/// The header of an uncompressed file. It includes the version, because only the version that wrote
+/// a recording can replay it.
 const HEAD: &str = concat!("a record of little-raft ", env!("CARGO_PKG_VERSION"), "\n");
-/// A file begins with this once its piece is over. The rest is packed, in the format deflate: heartbeats are much alike.
+/// The header of a completed file. The rest of the file is compressed with DEFLATE, which works
+/// well because heartbeats are repetitive.
 const PACKED: &str = concat!(
     "a packed record of little-raft ",
     env!("CARGO_PKG_VERSION"),
     "\n"
 );
-/// The file that takes the place of another one as soon as it is whole.
+/// The temporary file that replaces the original once compression is complete.
 const PACKING: &str = "packing";
-/// The effort of packing. More takes longer, and gains little.
+/// The compression level. Higher levels are slower and gain little.
 const LEVEL: u8 = 1;
-/// A piece has no more bytes. It's the state of a replica and some megabytes.
+/// The size limit of a decompressed file, which holds a replica's state and a few megabytes of
+/// inputs.
 const PIECE_MAX: usize = 1 << 30;
 
-/// Each part has its length and its checksum in front.
+/// The size of the length and checksum that precede each chunk.
 const PART_HEAD: usize = 8;
 
-/// Keeps the newest pieces of a record. Nothing is flushed: what a machine that dies has not written is lost.
+/// A writer that retains the newest files of a recording. Writes are not synced, so the latest data
+/// can be lost if the host crashes.
 pub struct RecordFiles {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     bytes_max: u64,
-    /// The file of the present piece, and its length. After an error there is none until the next piece.
+    /// The current file and its length. After an error, this is `None` until the next file starts.
     file: Option<(Arc<dyn DiskFile>, u64)>,
 }
 
 impl RecordFiles {
-    /// Keeps about `bytes_max` bytes in the data directory of a replica.
+    /// Creates a writer that uses about `bytes_max` bytes in the data directory.
     pub fn new(disk: Arc<dyn Disk>, data_dir: &Path, bytes_max: u64) -> Self {
         Self {
             disk,
@@ -52,10 +57,10 @@ impl RecordFiles {
         }
     }
 
-    /// Keeps the next part.
+    /// Appends a chunk.
     ///
     /// # Errors
-    /// If it can't be written. The next piece is tried again.
+    /// Returns an error if the write fails. Recording resumes with the next file.
     pub fn keep(&mut self, part: &Recording) -> io::Result<()> {
         if part.begins_piece {
             self.file = None;
@@ -81,7 +86,7 @@ impl RecordFiles {
         let mut names = self.disk.list(&self.dir)?;
         names.retain(|name| name != PACKING);
         if let Some(last) = names.last() {
-            // One that can't be packed stays as it is.
+            // If compression fails, the file stays uncompressed.
             let _ = self.pack(&self.dir.join(last));
         }
         let mut bytes = 0;
@@ -99,7 +104,7 @@ impl RecordFiles {
         Ok(file)
     }
 
-    /// Packs a piece that is over, so that more of them fit.
+    /// Compresses a completed file.
     fn pack(&self, path: &Path) -> io::Result<()> {
         let file = self.disk.open(path)?;
         let mut head = [0; HEAD.len()];
@@ -113,19 +118,20 @@ impl RecordFiles {
         let new = self.dir.join(PACKING);
         let file = self.disk.create(&new)?;
         file.write_at(&[PACKED.as_bytes(), &packed].concat(), 0)?;
-        // The piece that goes is on the disk already. This is the only flush, once in megabytes.
+        // Sync before replacing the original, which is already on disk. This is the only sync, and
+        // it happens once every few megabytes.
         file.sync_data()?;
         self.disk.rename(&new, path)
     }
 }
 
-/// Returns what a file has behind its head, unless it's of another version of this program.
+/// Returns the contents of a file after its header, or `None` if another version wrote it.
 fn content(file: &dyn DiskFile) -> io::Result<Option<Bytes>> {
     let mut bytes = vec![0; file.length()? as usize];
     let length = file.read_at(&mut bytes, 0)?;
     bytes.truncate(length);
     if let Some(packed) = bytes.strip_prefix(PACKED.as_bytes()) {
-        // Of a damaged file, the beginning is left.
+        // If the file is corrupt, keep the prefix that could be decompressed.
         let whole = decompress_to_vec_with_limit(packed, PIECE_MAX);
         return Ok(Some(whole.unwrap_or_else(|error| error.output).into()));
     }
@@ -134,14 +140,14 @@ fn content(file: &dyn DiskFile) -> io::Result<Option<Bytes>> {
     Ok(is_ours.then(|| bytes.split_off(HEAD.len())))
 }
 
-/// Returns the pieces of a record, the oldest first, each with its parts. A piece ends before a part that is damaged, or that a dead
-/// machine had not written. Pieces of other versions of this program are left out.
+/// Returns the files of a recording, oldest first, each as a list of chunks. A file ends at its
+/// first corrupt or incomplete chunk. Files from other versions are skipped.
 ///
 /// # Errors
-/// If there is no record at `data_dir`, or all of it is of other versions.
+/// Returns an error if `data_dir` has no recording, or if all of it was written by other versions.
 #[cfg_attr(
     not(feature = "internals"),
-    expect(dead_code, reason = "only the tools read")
+    expect(dead_code, reason = "only the tools read recordings")
 )]
 pub fn read(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<Vec<Bytes>>> {
     let dir = data_dir.join(FOLDER);
@@ -154,7 +160,7 @@ pub fn read(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<Vec<Bytes>>> {
         }
     }
     if pieces.is_empty() {
-        let text = "all of it is of other versions of this program";
+        let text = "the recording was written by a different version of this binary";
         return Err(Error::new(ErrorKind::InvalidData, text));
     }
     Ok(pieces)
@@ -186,26 +192,26 @@ mod tests {
     #[test]
     fn the_oldest_pieces_go_and_only_whole_parts_are_read() {
         let data_dir = std::env::temp_dir().join(format!("record-{}", std::process::id()));
-        // As small as they are, packing makes them a little larger.
+        // Compression makes such small files slightly larger.
         let bytes_max = 2 * (PACKED.len() + 2 * (PART_HEAD + 1) + 8) as u64;
         let mut files = RecordFiles::new(Arc::new(RealDisk), &data_dir, bytes_max);
         for bytes in ["a", "b", "c", "d"] {
-            files.keep(&part(true, bytes)).expect("there is room");
-            files.keep(&part(false, "+")).expect("there is room");
+            files.keep(&part(true, bytes)).expect("write should succeed");
+            files.keep(&part(false, "+")).expect("write should succeed");
         }
-        let pieces = read(&RealDisk, &data_dir).expect("it is there");
+        let pieces = read(&RealDisk, &data_dir).expect("recording should be readable");
         assert_eq!(
             pieces,
             [["b", "+"], ["c", "+"], ["d", "+"]],
-            "two, and the present one"
+            "two completed files and the current one"
         );
         let path = |name| data_dir.join(FOLDER).join(name);
-        std::fs::write(path("0000000002"), "another").expect("it is written");
-        let mut damaged = std::fs::read(path("0000000004")).expect("it is there");
-        *damaged.last_mut().expect("it has bytes") ^= 1;
-        std::fs::write(path("0000000004"), damaged).expect("it is written");
-        let pieces = read(&RealDisk, &data_dir).expect("it is there");
+        std::fs::write(path("0000000002"), "another").expect("write should succeed");
+        let mut damaged = std::fs::read(path("0000000004")).expect("recording should be readable");
+        *damaged.last_mut().expect("file should not be empty") ^= 1;
+        std::fs::write(path("0000000004"), damaged).expect("write should succeed");
+        let pieces = read(&RealDisk, &data_dir).expect("recording should be readable");
         assert_eq!(pieces, [vec!["c", "+"], vec!["d"]]);
-        std::fs::remove_dir_all(data_dir).expect("it is there");
+        std::fs::remove_dir_all(data_dir).expect("temp dir should be removable");
     }
 }

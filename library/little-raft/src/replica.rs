@@ -1,4 +1,4 @@
-//! The user's handle of a running replica.
+//! The public handle to a running replica.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -24,14 +24,18 @@ use little_raft_engine::{
     ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
 };
 
-/// The most bytes of a question to the leader. It travels with heartbeats, and must not hold them up.
+/// The size limit of a leader query, which travels with heartbeats and must not delay them.
 const QUESTION_BYTES_MAX: usize = 16 << 10;
 
-/// A running replica of a state machine `M`. Cheap to clone; all clones are the same replica.
-/// They stay valid across a [repair](crate::Builder::healing).
+/// A handle to a running replica of the state machine `M`.
 ///
-/// It stops when [`stop`](Self::stop) is called or its last clone is dropped. Dropping does not wait for the end. So call `stop`
-/// and wait if its directory or its address is needed again, or at the end of a program, for the others' sake.
+/// Cloning is cheap, and all clones refer to the same replica. Handles stay valid across a
+/// [repair](crate::Builder::healing).
+///
+/// The replica stops when [`stop`](Self::stop) is called or the last handle is dropped. Dropping
+/// does not wait for the shutdown to complete. Call `stop` and wait for it before you reuse the
+/// data directory or the address, and before the process exits, so that a leader can transfer
+/// leadership.
 pub struct Replica<M: RawStateMachine> {
     handle: Arc<Handle<M>>,
 }
@@ -45,35 +49,39 @@ impl<M: RawStateMachine> WeakReplica<M> {
     }
 }
 
-/// The result of a stale read, and its age.
+/// The result of a stale read, with information about its freshness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stale<T> {
-    /// The result.
+    /// The value that the closure returned.
     pub value: T,
-    /// The state machine had applied all up to this index.
+    /// The applied index of the state machine at the time of the read.
     pub applied: u64,
-    /// When the read began, this replica had heard nothing of its group for so long: what others were told since may be
-    /// missing. [`Duration::MAX`] if it has heard nothing since it started.
+    /// The time since the replica was last in contact with the cluster, measured when the read
+    /// started. Writes that were acknowledged during this time may be missing. It is
+    /// [`Duration::MAX`] if there has been no contact since startup.
     pub out_of_contact: Duration,
 }
 
 struct Handle<M: RawStateMachine> {
     lifecycle: Arc<Lifecycle<M>>,
     command_bytes_max: usize,
-    /// Members are reached at addresses of the form `host:port`.
+    /// Whether addresses must have the form `host:port`.
     has_hosts: bool,
 }
 
 impl<M: RawStateMachine> Replica<M> {
-    /// Proposes a command, and returns its response once it is committed and applied here.
+    /// Proposes a command, and returns its response once it is committed and applied on this
+    /// replica.
     ///
     /// Any replica accepts proposals and forwards them to the leader. A command is applied exactly
-    /// once, even across a failover, and the commands of one replica are applied in call order.
+    /// once, even across a failover, and commands proposed on the same replica are applied in call
+    /// order.
     ///
     /// # Errors
-    /// After [`ProposeError::Unknown`], the command may or may not be applied. After any other
-    /// error, it is definitely not applied. An overloaded replica returns [`ProposeError::Busy`].
+    /// After [`ProposeError::Unknown`], the command may or may not have been applied. After any
+    /// other error, it has definitely not been applied. An overloaded replica returns
+    /// [`ProposeError::Busy`].
     pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
         self.propose_for_response(&command, ProposeOptions::new())
     }
@@ -88,7 +96,8 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Proposes a command with its own timeout, term or session, and also returns its log index.
+    /// Proposes a command with a custom timeout, term or session, and returns its response and log
+    /// index.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -106,7 +115,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// As for [`propose`](Self::propose).
+    /// Returns the same errors as [`propose`](Self::propose).
     pub fn propose_with(
         &self,
         command: M::Command,
@@ -178,8 +187,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// Registers a [`Session`], which makes it safe to retry a command on any replica.
     ///
     /// # Errors
-    /// As for [`propose`](Self::propose). If the outcome is unknown, register another session,
-    /// because unused sessions are eventually evicted.
+    /// Returns the same errors as [`propose`](Self::propose). If the outcome is unknown, register
+    /// another session. Unused sessions are eventually evicted.
     pub fn register_session(&self) -> Pending<Session, ProposeError> {
         let (answer, pending) = Answer::new();
         let waiter = Waiter::Session(answer);
@@ -193,11 +202,11 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Runs `look` on the state machine, and returns its result. The read is linearizable on any
-    /// replica: it sees every command that was acknowledged before this call.
+    /// Runs the closure on the state machine, and returns its result. The read is linearizable on
+    /// any replica: it observes every command that was acknowledged before this call.
     ///
-    /// Concurrent reads share one round of heartbeats. `look` blocks `apply`, so it must be quick
-    /// and must not wait for a replica.
+    /// Concurrent reads share one round of heartbeats. No commands are applied while the closure
+    /// runs, so it must return quickly and must not wait for a replica.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -210,21 +219,23 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If no leader confirms the read within the [timeout](crate::config::Options::timeout), or if
-    /// the replica is overloaded or stopped. A read can always be retried.
+    /// Returns an error if no leader confirms the read within the
+    /// [timeout](crate::config::Options::timeout), or if the replica is overloaded or stopped. It
+    /// is always safe to retry a read.
     pub fn read<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&M) -> T + Send + 'static,
+        f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
-        let look = |machine: &M, _| look(machine);
+        let look = |machine: &M, _| f(machine);
         let task = Box::new(Look { look, answer });
         self.runtime().input(EngineInput::Read(task));
         pending
     }
 
     /// Reads the state machine once this replica has applied `index`, without contacting the
-    /// leader. Pass the [index](Committed::index) of a write to read that write on any replica.
+    /// leader. Pass the [index](Committed::index) of a write to get read-your-writes consistency on
+    /// any replica.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -239,24 +250,24 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// [`ReadError::NotReached`] if the index is not applied within the timeout.
+    /// Returns [`ReadError::NotReached`] if the index is not applied within the timeout.
     pub fn read_at_least<T: Send + 'static>(
         &self,
         index: u64,
-        look: impl FnOnce(&M) -> T + Send + 'static,
+        f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
-        let look = |machine: &M, _| look(machine);
+        let look = |machine: &M, _| f(machine);
         let task = Box::new(Look { look, answer });
         self.runtime().input(EngineInput::ReadAtLeast(index, task));
         pending
     }
 
-    /// Reads the local state machine, which may be out of date. It needs no leader and has no
-    /// timeout. The result includes the applied index.
+    /// Reads the local state machine, which may be out of date. The read does not require a leader
+    /// and has no timeout. The result includes the applied index.
     ///
-    /// While the log is replayed after a restart, the state may be older than in earlier reads. If
-    /// that matters, wait for one [`read`](Self::read) first.
+    /// While the log is being replayed after a restart, the state may be older than in earlier
+    /// reads. To avoid this, complete one [`read`](Self::read) first.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -270,12 +281,12 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     pub fn read_stale<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&M) -> T + Send + 'static,
+        f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<Stale<T>, ReadError> {
         let (answer, pending) = Answer::new();
         let out_of_contact = self.runtime().status.out_of_contact();
         let look = move |machine: &M, applied| Stale {
-            value: look(machine),
+            value: f(machine),
             applied,
             out_of_contact,
         };
@@ -318,7 +329,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If the query exceeds 16 KiB, and as for [`read`](Self::read).
+    /// Returns an error if the query exceeds 16 KiB, and in the same cases as [`read`](Self::read).
     pub fn ask_leader(&self, question: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
         let (answer, pending) = Answer::new();
         let question = question.into();
@@ -347,7 +358,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// [`ReadError::Snapshot`] if the snapshot cannot be taken or stored. The log is then kept.
+    /// Returns [`ReadError::Snapshot`] if the snapshot cannot be taken or stored. The log is not
+    /// compacted in that case.
     pub fn take_snapshot(&self) -> Pending<u64, ReadError>
     where
         M: RawStateMachine<Kind = InMemory>,
@@ -357,19 +369,19 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// The replica's id.
+    /// Returns the id of this replica.
     pub fn id(&self) -> ReplicaId {
         self.status().id
     }
 
-    /// The replica's status.
+    /// Returns the current status of this replica.
     pub fn status(&self) -> Status {
         self.runtime().status.get()
     }
 
     /// Returns the first status that satisfies `condition`, starting with the current one.
     ///
-    /// The condition runs on the replica's own threads, so it must be quick and must not panic. To
+    /// The condition runs on the replica's internal threads, so it must not block or panic. To
     /// follow all changes, wait for a higher [`revision`](Status::revision) in a loop.
     ///
     /// ```
@@ -383,7 +395,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If the replica stops and its final status does not satisfy the condition either.
+    /// Returns the stop reason if the replica stops and its final status does not satisfy the
+    /// condition.
     pub fn status_when(
         &self,
         mut condition: impl FnMut(&Status) -> bool + Send + 'static,
@@ -413,15 +426,16 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If [`Timing::check`] rejects the timeouts, and as for
+    /// Returns an error if [`Timing::check`] rejects the timeouts, and in the same cases as
     /// [`change_members`](Self::change_members).
     pub fn set_timing(&self, timing: Timing) -> Pending<Membership, MembersError> {
         self.change_members(MemberChange::new().set_timing(timing))
     }
 
-    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader.
+    /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`, and returns
+    /// the id of the new leader.
     ///
-    /// Call it on the leader. Proposals are held back during the transfer.
+    /// This method must be called on the leader. Proposals are delayed during the transfer.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
@@ -429,8 +443,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// # let replicas = three(&MemoryCluster::new());
     /// let target = ReplicaId(2);
     /// loop {
-    ///     let status = replicas[0].status_when(|it| it.leader.is_some()).wait()?;
-    ///     let leader = replicas.iter().find(|it| Some(it.status().id) == status.leader);
+    ///     let status = replicas[0].status_when(|status| status.leader.is_some()).wait()?;
+    ///     let leader = replicas.iter().find(|replica| Some(replica.id()) == status.leader);
     ///     match leader.ok_or("unknown leader")?.transfer_leadership(Some(target)).wait() {
     ///         Ok(new_leader) if new_leader == target => break,
     ///         outcome => println!("retrying after {outcome:?}"),
@@ -441,8 +455,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If this replica is not the leader, if the target is not eligible, or if no other replica has
-    /// become the leader after two election timeouts.
+    /// Returns an error if this replica is not the leader, if the target is not eligible, or if no
+    /// other replica has become the leader after two election timeouts.
     pub fn transfer_leadership(&self, to: Option<ReplicaId>) -> Pending<ReplicaId, TransferError> {
         let (answer, pending) = Answer::new();
         match self.status().check_transfer(to) {
@@ -474,8 +488,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// If the change is invalid or times out. Each [`MembersError`] states whether the membership
-    /// may have changed.
+    /// Returns an error if the change is invalid or times out. Each variant of [`MembersError`]
+    /// documents whether the membership may have changed.
     pub fn change_members(&self, change: MemberChange) -> Pending<Membership, MembersError> {
         let (answer, pending) = Answer::new();
         if let Err(error) = change.check(self.handle.has_hosts) {
@@ -500,12 +514,13 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Stops the replica, and resolves once its directory and address are free.
+    /// Stops the replica, and resolves once its data directory and address are released.
     ///
     /// A leader first transfers leadership, which takes at most 500 ms. The log is synced, and
-    /// snapshots that are being saved or sent are cancelled. Committed commands are applied for
-    /// about another 250 ms, and all other requests fail as stopped or unknown. A call into the
-    /// state machine is never interrupted, so `stop` waits for one that hangs.
+    /// snapshots that are being saved or sent are canceled. Committed commands continue to be
+    /// applied for about 250 ms, and all other requests fail as stopped or unknown. Calls into the
+    /// state machine are never interrupted, so `stop` does not resolve while such a call is
+    /// blocked.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -517,29 +532,30 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// The stop reason, if the replica has failed. A repair in progress is interrupted, and its
-    /// cause is returned.
+    /// Returns the stop reason if the replica has failed. If a repair is in progress, it is
+    /// interrupted and its cause is returned.
     pub fn stop(&self) -> Pending<(), StopReason> {
         self.handle.lifecycle.stop()
     }
 
-    /// Starts a repair of the state, or stops the replica, if `find` describes corruption.
+    /// Starts a repair of the state, or stops the replica, if `find` returns a description of
+    /// corruption.
     ///
     /// `find` runs on the apply thread and inspects the current state machine, so a late report
-    /// about its predecessor has no effect.
+    /// about a previous state machine has no effect.
     #[cfg(feature = "internals")]
     pub fn report_damage(&self, find: impl FnOnce(&M) -> Option<String> + Send + 'static) {
         self.runtime().report_damage(find);
     }
 
-    /// Whether requests are currently rejected because of a repair. A change raises
+    /// Returns whether requests are currently rejected because of a repair. Each change increments
     /// [`Status::revision`].
     #[cfg(feature = "internals")]
     pub fn is_repairing(&self) -> bool {
         self.runtime().status.is_repairing()
     }
 
-    /// Answers programs outside of the group from now on, as long as somebody holds this replica.
+    /// Starts serving client requests, for as long as a handle to this replica exists.
     pub(crate) fn answer_callers(
         &self,
         answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
@@ -550,7 +566,7 @@ impl<M: RawStateMachine> Replica<M> {
         self.runtime().answer_callers(answer);
     }
 
-    /// The size limit of an encoded command, in bytes.
+    /// Returns the size limit of an encoded command, in bytes.
     pub(crate) fn command_bytes_max(&self) -> usize {
         self.handle.command_bytes_max
     }

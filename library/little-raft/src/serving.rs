@@ -1,4 +1,4 @@
-//! A replica's answers to programs outside of its group.
+//! The replica's side of client requests.
 
 mod joining;
 
@@ -20,9 +20,11 @@ use little_raft_engine::{Answer, Waiter};
 
 type Reply = Result<Bytes, Failure>;
 
-/// Answers a request. Blocks until then. Returns `None` if the replica is gone.
+/// Executes a request, and blocks until it completes. Returns `None` if the replica has been
+/// dropped.
 ///
-/// It holds the replica only for moments, so that the replica ends when its users drop it.
+/// It holds a handle only briefly, so that the replica still stops when the user drops the last
+/// one.
 pub(crate) fn answer<M: RawStateMachine>(
     replica: &dyn Fn() -> Option<Replica<M>>,
     request: Bytes,
@@ -32,8 +34,8 @@ pub(crate) fn answer<M: RawStateMachine>(
         Ok((_, Request::Addresses)) => Ok(addresses(&replica()?)),
         Ok((_, Request::About)) => Ok(about(&replica()?)),
         Ok((_, Request::Join(newcomer))) => joining::add(replica, newcomer)?,
-        Ok(_) => Err(Failure::NotNow("it is a witness; ask another one".into())),
-        Err(error) => Err(Failure::Refused(format!("it can't read this: {error}"))),
+        Ok(_) => Err(Failure::NotNow("replica is a witness; try another replica".into())),
+        Err(error) => Err(Failure::Refused(format!("cannot decode the request: {error}"))),
     };
     Some(reply.to_bytes())
 }
@@ -52,7 +54,7 @@ fn serve<M: RawStateMachine>(
         }
         Request::Propose { once, mut command } => {
             let Ok(decoded) = (M::COMMAND_ENCODING.decode)(&command.bytes) else {
-                let text = "the replicas don't know this command; upgrade them first";
+                let text = "the replicas cannot decode this command; upgrade them first";
                 return Some(Err(Failure::Refused(text.into())));
             };
             let options = ProposeOptions::new().once(once).within(time);
@@ -63,13 +65,13 @@ fn serve<M: RawStateMachine>(
             let bytes_max = replica.command_bytes_max();
             drop(replica);
             proposed.wait().map_err(Failure::from).and_then(|response| {
-                let codec = M::RESPONSE_ENCODING.expect("without one, no command has a name");
+                let codec = M::RESPONSE_ENCODING.expect("session commands should require a response encoding");
                 let response = (codec.encode)(&response).map_err(|error| {
                     Failure::NoReply(format!("cannot encode the response: {error}"))
                 })?;
                 match response.len() > bytes_max {
                     true => Err(Failure::NoReply(
-                        "its response is too large to be sent".into(),
+                        "the response is too large to send".into(),
                     )),
                     false => Ok(response),
                 }
@@ -91,7 +93,7 @@ fn serve<M: RawStateMachine>(
         Request::Renew { cluster, .. } | Request::Piece { cluster, .. }
             if cluster != replica()?.status().cluster_id =>
         {
-            Err(Failure::NotNow("it belongs to another cluster".into()))
+            Err(Failure::NotNow("replica belongs to another cluster".into()))
         }
         Request::Renew {
             id,
@@ -108,7 +110,7 @@ fn serve<M: RawStateMachine>(
             let mut change = MemberChange::new().expecting(version).within(time);
             change.changes = vec![Change::Renew(id, last)];
             let changed = replica()?.change_members(change.once_committed());
-            // Another leader, or this one later, may agree. A second renewal does no harm.
+            // A retry may succeed, and re-admission is idempotent.
             let changed = changed.wait().map(|_| Bytes::new());
             changed.map_err(|error| Failure::NotNow(error.to_string()))
         }
@@ -121,8 +123,8 @@ fn serve<M: RawStateMachine>(
     })
 }
 
-/// Returns the version of these members, if they have one of these directories for `id`. Any other directory may be an old copy, or the
-/// last one of a former group.
+/// Returns the membership version if `id` is bound to one of these data directories. Any other
+/// directory may be an old copy, or the last copy of a former cluster's data.
 fn check_directory(
     members: &Membership,
     id: ReplicaId,
@@ -132,12 +134,13 @@ fn check_directory(
     match bound_to.is_some_and(|bound| directory_ids.contains(&bound)) {
         true => Ok(members.version),
         false => Err(Failure::Refused(format!(
-            "it has no replica {id} with this data directory"
+            "the cluster has no replica {id} with this data directory"
         ))),
     }
 }
 
-/// Only members get a snapshot, so that the downloads have a bound (rule 12).
+/// Returns the next snapshot chunk. Only members may download, which bounds the number of
+/// downloads.
 fn piece<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     id: ReplicaId,
@@ -147,17 +150,18 @@ fn piece<M: RawStateMachine>(
     if let Some(index_min) = index_min {
         let status = runtime.status.get();
         if !status.members.iter().any(|member| member.id == id) {
-            return Err("it knows no such member");
+            return Err("the requesting replica is not a member");
         }
         if status.applied < index_min {
-            return Err("its state is too old");
+            return Err("the replica's state is too old");
         }
-        // A saved snapshot may be older than the entry that binds the member's directory.
+        // Use the applied index, because a saved snapshot may predate the entry that binds the
+        // member's directory.
         let begun = runtime.begin_download(id, status.applied, time);
-        begun.ok_or("it has no snapshot")?;
+        begun.ok_or("no snapshot is available")?;
     }
     let piece = runtime.next_piece(id, time);
-    Ok(piece.ok_or("it can't read its snapshot")?.to_bytes())
+    Ok(piece.ok_or("the replica cannot read its snapshot")?.to_bytes())
 }
 
 fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
@@ -177,7 +181,8 @@ fn addresses<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     addresses.to_bytes()
 }
 
-/// Returns the members after the last committed change. A replica knows a change earlier, and that may still be lost.
+/// Returns the committed membership. A replica's own membership may include an uncommitted change,
+/// which can still be lost.
 fn members<M: RawStateMachine>(
     replica: &dyn Fn() -> Option<Replica<M>>,
     time: Duration,
@@ -200,7 +205,7 @@ fn members<M: RawStateMachine>(
             members: now.members.to_vec(),
             timing: now.group_timing,
         }),
-        None => Err(Failure::NotNow("the members are just changing".into())),
+        None => Err(Failure::NotNow("a membership change is in progress".into())),
     })
 }
 
@@ -210,7 +215,7 @@ impl From<ProposeError> for Failure {
         match error {
             ProposeError::SessionExpired { .. } => Self::SessionExpired,
             ProposeError::Unknown(_) => Self::Unknown(text),
-            // Another attempt would end in the same way.
+            // A retry would fail in the same way.
             ProposeError::TooLarge { .. }
             | ProposeError::Settled { .. }
             | ProposeError::NumberTaken { .. }

@@ -1,4 +1,4 @@
-//! The status of a replica, and a way to watch it.
+//! The status of a replica, and notifications about its changes.
 
 mod pace;
 mod repair;
@@ -19,76 +19,81 @@ use little_raft_engine::error::{Refused, StopReason, TransferError};
 use little_raft_engine::event::Repair;
 use little_raft_engine::pending::{Answer, Pending};
 
-/// The status of a replica.
+/// A snapshot of a replica's status, returned by [`Replica::status`](crate::Replica::status).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// The replica.
+    /// The id of the replica.
     pub id: ReplicaId,
-    /// The id of its cluster.
+    /// The id of the cluster.
     pub cluster_id: u64,
-    /// A counter that increases whenever leadership, membership, timing or an error changes, but not
-    /// when only the indices advance.
+    /// A counter that increases whenever leadership, membership, timing or an error changes, but
+    /// not when only the indices advance.
     pub revision: u64,
-    /// The cluster's time, which is about the [`Context::time`](crate::Context::time) of a command
-    /// that is proposed now.
+    /// The cluster time, which is approximately the [`Context::time`](crate::Context::time) of a
+    /// command proposed now.
     pub time: SystemTime,
-    /// Whether it leads, follows or campaigns.
+    /// The replica's Raft state, such as leader, follower or candidate.
     pub state: State,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// The leader, as far as it knows.
+    /// The current leader, if known.
     pub leader: Option<ReplicaId>,
-    /// The index of the last entry of its log.
+    /// The index of the last entry in the log.
     pub last: u64,
-    /// The last index that is durable here.
+    /// The index of the last entry that this replica has synced to disk.
     pub durable: u64,
-    /// The last index known to be committed.
+    /// The highest index that is known to be committed.
     pub committed: u64,
-    /// The last index its state machine has applied; a witness has none, and this says nothing of it.
+    /// The index of the last entry that the state machine has applied. It is not meaningful on a
+    /// witness.
     pub applied: u64,
     /// The term of the last applied entry. It may briefly lag behind [`applied`](Self::applied).
     pub applied_term: u64,
-    /// The last index at which its state machine had the same [digest](crate::StateMachine::digest) as a majority's; zero
-    /// if that was not found out since it started.
+    /// The last index at which the state machine's [digest](crate::StateMachine::digest) matched
+    /// that of a majority, or 0 if there has been no match since startup.
     pub last_matching_digest: u64,
-    /// The group's members.
+    /// The members of the cluster.
     pub members: Arc<[Member]>,
-    /// The version of the membership: it rises with every change.
+    /// The version of the membership, which increases with every change.
     pub members_version: u64,
     /// The [version](crate::StateMachine::VERSION) of the state machine that is in effect at the
     /// applied index. A witness applies nothing, so it always reports 0.
     pub cluster_version: u32,
-    /// The members that keep the cluster version from rising, because they run an older binary or
-    /// are down. It is empty unless some member has reported a higher version.
+    /// The members that prevent the cluster version from increasing, because they run an older
+    /// binary or are down. It is empty unless some member has reported a higher version.
     pub upgrade_blockers: Vec<ReplicaId>,
-    /// Its timeouts.
+    /// The timeouts in effect on this replica.
     pub timing: Timing,
-    /// The timeouts that the group has agreed on, once [set for all](crate::Replica::set_timing).
+    /// The cluster-wide timeouts, if they have been [set](crate::Replica::set_timing).
     pub group_timing: Option<Timing>,
-    /// The progress of each follower that answers, if this replica leads. A member that is missing here can't be reached.
+    /// The progress of each responsive follower, if this replica is the leader. Unreachable members
+    /// are omitted.
     pub followers: Vec<Follower>,
-    /// For how long it has heard no leader, or a leader no majority; [`Duration::MAX`] if that never happened since it started.
+    /// The time since the last contact with the leader or, on the leader, with a majority. It is
+    /// [`Duration::MAX`] if there has been no contact since startup.
     pub out_of_contact: Duration,
-    /// The longest time that a flush of the log has taken here, in the last minute or two.
+    /// The maximum fsync latency of the log during the last one to two minutes.
     pub flush: Duration,
-    /// The timeouts that would fit the measured round trips and flushes. The replica logs a warning if the
-    /// [set ones](Self::timing) are too short for a follower.
+    /// The recommended timeouts for the measured round-trip times and fsync latency. The replica
+    /// logs a warning if the [current timeouts](Self::timing) are too short for a follower.
     pub fitting_timing: Timing,
-    /// The last replica that refused this one, and its reason, as long as this one has no leader.
+    /// The latest rejection of this replica by a peer. It is set only while this replica has no
+    /// leader.
     pub refused: Option<Refused>,
     /// The last [repair](crate::Builder::healing), which may still be in progress.
     pub repair: Option<Repair>,
     /// The I/O error that has paused applying, until a retry succeeds.
     pub apply_error: Option<ApplyError>,
-    /// Why the replica has stopped for good. A repair does not set it.
+    /// The reason why the replica has stopped permanently. A repair does not set it.
     pub stopped: Option<StopReason>,
 }
 
-/// An I/O error of the state machine that has [paused applying](crate::raw::RawStateMachine::apply).
+/// An I/O error from the state machine that has [paused
+/// applying](crate::raw::RawStateMachine::apply).
 ///
-/// The replica keeps replicating and voting, but its reads wait and may time out. It counts as
-/// having a full disk: a leader transfers leadership or, if no other replica is eligible, rejects
+/// The replica keeps replicating and voting, but its reads wait and may time out. It behaves as if
+/// its disk were full: a leader transfers leadership or, if no other replica is eligible, rejects
 /// proposals with [`DiskFull`](crate::error::ProposeError::DiskFull).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -111,34 +116,34 @@ impl std::fmt::Display for ApplyError {
     }
 }
 
-/// A follower, as its leader sees it.
+/// The replication progress of a follower, as tracked by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Follower {
-    /// The follower.
+    /// The id of the follower.
     pub id: ReplicaId,
-    /// The last index that is durable there.
+    /// The index of the last entry that the follower has synced to disk.
     pub durable: u64,
-    /// Whether it lags so far that it gets a snapshot first.
+    /// Whether the follower needs a snapshot to catch up.
     pub needs_snapshot: bool,
-    /// The time from a message to its answer: the shortest of the last second.
+    /// The minimum round-trip time to the follower during the last second.
     pub round_trip: Option<Duration>,
 }
 
 impl Status {
-    /// Whether it leads, and another member could lead in its place.
+    /// Returns whether this replica is the leader and another member is eligible to replace it.
     pub(crate) fn has_successor(&self) -> bool {
         let could_lead = self.members.iter().filter(|member| could_lead(member));
         self.state == State::Leader && could_lead.count() > 1
     }
 
-    /// Whether it is a [witness](crate::cluster::Witness), as far as it knows.
+    /// Returns whether the membership lists this replica as a [witness](crate::cluster::Witness).
     pub fn is_witness(&self) -> bool {
         let own = self.members.iter().find(|member| member.id == self.id);
         own.is_some_and(|member| member.witness)
     }
 
-    /// Whether it can hand over to `to`, or to anybody.
+    /// Checks that leadership can be transferred to `to`, or to any member if it is `None`.
     pub(crate) fn check_transfer(&self, to: Option<ReplicaId>) -> Result<(), TransferError> {
         if self.state != State::Leader {
             let leader = self.leader;
@@ -160,15 +165,16 @@ fn could_lead(member: &Member) -> bool {
     member.role == Some(Role::Voter) && !member.witness
 }
 
-/// The place where a replica's threads publish its status, and its users read it.
+/// The status that a replica's threads publish and its handles read.
 pub(crate) struct SharedStatus {
     inner: Mutex<Inner>,
     applier: ApplierProgress,
-    /// When the algorithm started, on the monotonic clock: until it hears its group, it counts the silence from there.
+    /// The monotonic time at which the algorithm started, which is also the initial time of last
+    /// contact.
     began: u64,
 }
 
-/// The applier publishes these by itself, before it answers anybody who waits for them.
+/// The indices that the applier publishes directly, before it completes the corresponding requests.
 pub(crate) struct ApplierProgress {
     /// The last applied index.
     pub(crate) applied: Arc<AtomicU64>,
@@ -176,18 +182,18 @@ pub(crate) struct ApplierProgress {
     pub(crate) last_matching_digest: Arc<AtomicU64>,
 }
 
-/// A caller that waits for a status. It returns whether the wait is over.
+/// A callback that checks a status for a waiter, and returns `true` when the wait is over.
 type Condition = Box<dyn FnMut(&Status) -> bool + Send>;
 
 struct Inner {
     status: Status,
-    /// When the group was last heard, on the monotonic clock.
+    /// The monotonic time of the last contact with the cluster.
     contact: u64,
-    /// How far the group's time is ahead of the monotonic clock, in nanoseconds.
+    /// The offset of the cluster time from the monotonic clock, in nanoseconds.
     time_ahead: u64,
-    /// The index after which the log begins.
+    /// The index that precedes the first entry of the log.
     log_base: u64,
-    /// Counts the updates for which conditions were evaluated.
+    /// The number of updates for which conditions were evaluated.
     updates: u64,
     conditions: Vec<Condition>,
     pace: Pace,
@@ -250,7 +256,7 @@ impl SharedStatus {
         self.status_in(&self.lock())
     }
 
-    /// Returns the index after which the log begins.
+    /// Returns the index that precedes the first entry of the log.
     pub(crate) fn log_base(&self) -> u64 {
         self.lock().log_base
     }
@@ -289,7 +295,7 @@ impl SharedStatus {
         }
     }
 
-    /// Returns the first value that `find` makes of a status, or the reason why the replica stopped.
+    /// Resolves with the first `Some` that `find` returns for a status, or with the stop reason.
     pub(crate) fn when<T: Send + 'static>(
         &self,
         mut find: impl FnMut(&Status) -> Option<T> + Send + 'static,
@@ -318,7 +324,7 @@ impl SharedStatus {
         self.check(conditions);
     }
 
-    /// Evaluates the conditions, and stores those that are still open.
+    /// Evaluates the conditions, and stores those that are still pending.
     ///
     /// They are user code, so they run without the lock. If the status is updated in the meantime,
     /// they are evaluated again, because that update may be the last.
@@ -340,8 +346,8 @@ impl SharedStatus {
         }
     }
 
-    /// Publishes where the algorithm is, and who refuses this replica. Watchers are told of a new leader, term, part, timing,
-    /// membership or refusal.
+    /// Publishes the algorithm's state and the latest rejection by a peer, and then evaluates the
+    /// waiters' conditions.
     pub(crate) fn update(&self, raft: &Raft, refused: Option<&Refused>, time_ahead: u64) {
         self.publish(raft, refused, time_ahead);
         self.look_at_conditions();
@@ -393,7 +399,7 @@ impl SharedStatus {
         status.revision += 1;
     }
 
-    /// This follower has answered after this time. Returns what to warn of.
+    /// Records a follower's round-trip time, and returns a warning if one is due.
     pub(crate) fn has_answered(&self, follower: ReplicaId, time: Duration) -> Option<String> {
         let mut inner = self.lock();
         let timing = inner.status.timing;
@@ -401,12 +407,12 @@ impl SharedStatus {
         inner.pace.warning(Instant::now(), timing)
     }
 
-    /// A flush of the log has taken this time.
+    /// Records the latency of an fsync of the log.
     pub(crate) fn flushed(&self, time: Duration) {
         self.lock().pace.flushed(Instant::now(), time);
     }
 
-    /// For how long nothing was heard of the group.
+    /// Returns the time since the last contact with the cluster.
     pub(crate) fn out_of_contact(&self) -> Duration {
         self.since(self.lock().contact)
     }
@@ -418,8 +424,8 @@ impl SharedStatus {
         }
     }
 
-    /// Publishes why the runtime has ended, or instead the repair that follows. Only the first call
-    /// has an effect, and returns `true`.
+    /// Publishes the reason why the runtime has ended, or the repair that follows. Only the first
+    /// call has an effect and returns `true`.
     pub(crate) fn stopped(&self, reason: StopReason, repair: Option<Repair>) -> bool {
         let mut inner = self.lock();
         let is_first = inner.status.stopped.is_none();
@@ -444,8 +450,8 @@ impl SharedStatus {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All applied entries are in the log, durable and committed, though the applier may publish that before the algorithm
-    /// does.
+    /// Builds the public status. The other indices are raised to the applied index, because the
+    /// applier may publish its progress before the algorithm does.
     fn status_in(&self, inner: &Inner) -> Status {
         let applied = self.applier.applied.load(Ordering::Acquire);
         let mut status = Status {
@@ -474,7 +480,7 @@ mod tests {
 
     use super::*;
 
-    /// The status of a replica that has applied so much, and done nothing else since it started.
+    /// Returns the status of a newly started replica with the given applied index.
     fn shared(applied: u64) -> Arc<SharedStatus> {
         let identity = Identity {
             cluster: 1,
@@ -488,7 +494,7 @@ mod tests {
             applied: Arc::new(applied.into()),
             last_matching_digest: Arc::default(),
         };
-        Arc::new(SharedStatus::new(&raft.expect("it is sound"), applier, 0))
+        Arc::new(SharedStatus::new(&raft.expect("config should be valid"), applier, 0))
     }
 
     #[test]

@@ -1,7 +1,9 @@
-//! A replica's notes about the entries at which its state machine has failed.
+//! Notes about poison entries, at which the state machine has failed.
 //!
-//! A note is an empty file in the folder `skips` of the data directory, like `17@3-09c1f4e2.failed`. It changes by a rename. So an
-//! operator and a running replica need no lock: of "agree to skip it" and "try it again", only one succeeds.
+//! A note is an empty file in the `skips` subdirectory of the data directory, such as
+//! `17@3-09c1f4e2.failed`. Its state changes by an atomic rename, so an operator and a running
+//! replica need no lock: if one agrees to skip the entry while the other retries it, only one of
+//! them succeeds.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,9 +18,9 @@ use little_raft_engine::error::EntryId;
 pub enum Note {
     /// The last attempt has failed. The replica removes this note before it tries again.
     Failed,
-    /// An operator wants to skip the entry. This replica never applies it.
+    /// An operator has agreed to skip the entry. This replica never applies it.
     Agreed,
-    /// The group skips the entry.
+    /// The cluster has decided to skip the entry.
     Skipped,
 }
 
@@ -34,7 +36,7 @@ impl Note {
     }
 }
 
-/// The notes in one data directory. Each change is durable when it returns.
+/// The notes in one data directory. Each change is durable by the time its method returns.
 pub struct Notes {
     data_dir: PathBuf,
     folder: PathBuf,
@@ -49,7 +51,7 @@ impl Notes {
         }
     }
 
-    /// Returns all notes, in the order of the log.
+    /// Returns all notes, in log order.
     pub fn all(&self) -> io::Result<BTreeMap<EntryId, Note>> {
         let files = match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
@@ -67,7 +69,7 @@ impl Notes {
         Ok(self.all()?.remove(&entry))
     }
 
-    /// Notes that the state machine has failed at an entry.
+    /// Records that the state machine has failed at an entry.
     pub fn add_failed(&self, entry: EntryId) -> io::Result<()> {
         fs::create_dir_all(&self.folder)?;
         let path = self.path(entry, Note::Failed);
@@ -76,12 +78,12 @@ impl Notes {
         flush(&self.folder).and_then(|()| flush(&self.data_dir))
     }
 
-    /// Changes a note. Returns whether it was there.
+    /// Changes a note from `old` to `new`. Returns whether the note existed.
     pub fn change(&self, entry: EntryId, old: Note, new: Note) -> io::Result<bool> {
         self.finish(fs::rename(self.path(entry, old), self.path(entry, new)))
     }
 
-    /// Removes a note. Returns whether it was there.
+    /// Removes a note. Returns whether the note existed.
     pub fn remove(&self, entry: EntryId, note: Note) -> io::Result<bool> {
         self.finish(fs::remove_file(self.path(entry, note)))
     }
@@ -93,7 +95,8 @@ impl Notes {
         }
     }
 
-    /// Some file systems allow no colon in a name.
+    /// Returns the path of a note. Colons are replaced, because some file systems do not allow
+    /// them.
     fn path(&self, entry: EntryId, note: Note) -> PathBuf {
         let name = format!("{entry}.{}", note.extension());
         self.folder.join(name.replace(':', "-"))

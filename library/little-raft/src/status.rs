@@ -1,4 +1,4 @@
-//! The status and the events of a replica, for monitoring.
+//! Replica status and events, for monitoring.
 
 pub use little_raft_core::{RaftEvent, State};
 pub use little_raft_engine::event::{Event, Repair, Stage};

@@ -1,4 +1,4 @@
-//! The traits for replacing the built-in write-ahead log.
+//! Traits for replacing the built-in write-ahead log.
 
 pub use little_raft_engine::memory_storage::MemoryStorage;
 pub use little_raft_engine::storage::{

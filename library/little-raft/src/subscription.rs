@@ -18,11 +18,12 @@ use little_raft_engine::{Applier, SessionCommand};
 
 use crate::replica::Replica;
 
-/// How many bytes of entries a subscription reads and buffers at a time.
+/// The number of bytes of entries that a subscription reads and buffers at a time.
 const BUFFER_BYTES: usize = 256 << 10;
 
 impl<M: RawStateMachine> Replica<M> {
-    /// Returns the committed commands from log index `first` on, in order, on any replica.
+    /// Returns a stream of the committed commands in log order, starting at index `first`. It works
+    /// on any replica.
     ///
     /// Each command is delivered after this replica has applied it. Pass 1 to start at the
     /// beginning of the log, or `status().applied + 1` to receive only new commands.
@@ -52,29 +53,30 @@ impl<M: RawStateMachine> Replica<M> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogItem<C> {
-    /// The command's log index. Indices have gaps, because the library has entries of its own.
+    /// The command's log index. Indices are not contiguous, because the log also contains internal
+    /// entries.
     pub index: u64,
     /// The time at which the leader appended the command.
     pub time: SystemTime,
     /// The command.
     pub command: C,
-    /// The session key, if the command was proposed in a session, as those of a
-    /// [`Client`](crate::Client) are.
+    /// The session key, if the command was proposed in a session. A [`Client`](crate::Client)
+    /// always uses one.
     ///
-    /// A retry is delivered again, and the state machine has applied only the first item with a
-    /// given `session` and `number`. An attempt in an expired session is not applied and not
-    /// delivered, unless it precedes the snapshot or durable state that this replica started from.
+    /// Retries are delivered too, but the state machine applies only the first item with a given
+    /// `session` and `number`. An attempt in an expired session is not applied. It is not delivered
+    /// either, unless it precedes the snapshot or durable state that this replica started from.
     pub once: Option<Once>,
 }
 
 /// A stream of committed commands, returned by [`Replica::subscribe`].
 ///
-/// It reads from the log, so a slow subscriber neither delays the cluster nor uses more memory. The
-/// log is not held back for it: see
+/// A subscription reads from the log, so a slow subscriber neither delays the cluster nor uses more
+/// memory. It does not prevent log compaction, however. See
 /// [`Options::retained_entries`](crate::config::Options::retained_entries).
 ///
-/// Like a clone of the [`Replica`], it keeps the replica running. As a [`Stream`], it ends after
-/// [`ReadError::Compacted`] or [`ReadError::Stopped`].
+/// Like a clone of the [`Replica`], a subscription keeps the replica running. As a [`Stream`], it
+/// ends after [`ReadError::Compacted`] or [`ReadError::Stopped`].
 pub struct Subscription<M: RawStateMachine> {
     replica: Replica<M>,
     /// The index of the first entry that has not been read into the buffer.
@@ -84,14 +86,15 @@ pub struct Subscription<M: RawStateMachine> {
     has_ended: bool,
 }
 
-/// The request that is in flight. It lives here and not in a future, so that cancelling loses nothing.
+/// The request in flight. It is stored in the subscription rather than in a future, which makes
+/// `recv` cancel safe.
 enum Step {
     Idle,
     Waiting(Pending<(), StopReason>),
     Reading(Pending<Batch, ReadError>),
 }
 
-/// The number of entries that were read, and those among them that may be delivered.
+/// The number of entries that were read, and the deliverable ones among them.
 struct Batch(u64, Vec<Entry>);
 
 fn without_rejected<M: RawStateMachine>(applier: &Applier<M>, mut entries: Vec<Entry>) -> Batch {
@@ -101,23 +104,27 @@ fn without_rejected<M: RawStateMachine>(applier: &Applier<M>, mut entries: Vec<E
 }
 
 impl<M: RawStateMachine> Subscription<M> {
-    /// Waits for the next command. It is cancel safe, has no timeout, and waits out a repair.
+    /// Waits for the next command. This method has no timeout, and keeps waiting during a repair.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. No command is lost if the future is dropped.
     ///
     /// # Errors
-    /// [`ReadError::Compacted`] if the log no longer has the next entry. To catch up, read the
-    /// state with [`Replica::read_stale`] and subscribe again after its applied index.
-    /// [`ReadError::Stopped`] if the replica has stopped. After any other error, call it again.
+    /// Returns [`ReadError::Compacted`] if the log no longer contains the next entry. To catch up,
+    /// read the state with [`Replica::read_stale`] and subscribe again after its applied index.
+    /// Returns [`ReadError::Stopped`] if the replica has stopped. After any other error, you can
+    /// call this method again.
     pub async fn recv(&mut self) -> Result<LogItem<M::Command>, ReadError> {
         std::future::poll_fn(|context| self.poll_recv(context)).await
     }
 
-    /// Blocks the thread until the next command arrives.
+    /// Blocks the current thread until the next command is available.
     ///
     /// # Errors
-    /// As for [`recv`](Self::recv).
+    /// Returns the same errors as [`recv`](Self::recv).
     ///
     /// # Panics
-    /// If it is called from a state machine or a read, where it would deadlock.
+    /// Panics if called from a state machine or a read closure, where it would deadlock.
     pub fn blocking_recv(&mut self) -> Result<LogItem<M::Command>, ReadError> {
         block_on(self.recv())
     }
@@ -160,7 +167,8 @@ impl<M: RawStateMachine> Subscription<M> {
                     (self.next, self.buffer) = (next + count, entries.into());
                     Step::Idle
                 }
-                // A replica has no leader during a repair, and may have applied less afterwards.
+                // A replica has no leader during a repair, and its applied index may be lower
+                // afterward.
                 Err(ReadError::Repairing) => {
                     let status = &self.replica.runtime().status;
                     Step::Waiting(status.when(move |status| {
@@ -173,7 +181,7 @@ impl<M: RawStateMachine> Subscription<M> {
     }
 }
 
-/// Returns the command in `entry`, or `None` if the entry is the library's own.
+/// Returns the command in `entry`, or `None` for an internal entry.
 fn decode<M: RawStateMachine>(entry: Entry) -> Option<Result<LogItem<M::Command>, ReadError>> {
     let index = entry.position.index;
     let undecodable = |error: &dyn fmt::Display| {

@@ -1,4 +1,4 @@
-//! The transport between replicas: the trait, and the handle through which it reaches a replica.
+//! The transport trait, and the inbox through which a transport delivers to its replica.
 
 use std::fmt;
 use std::io;
@@ -10,12 +10,13 @@ use little_raft_core::{Member, Message, ReplicaId};
 use little_raft_engine::error::Refused;
 use little_raft_engine::event::Event;
 
-/// The transport between replicas. TCP is built in; implement this trait for anything else.
+/// The transport between replicas. TCP is built in, and other transports can implement this trait.
 ///
-/// Messages may be lost, duplicated, delayed and reordered, but must not be altered, so checksum
-/// them. [`testing::cluster`](crate::testing::cluster) checks an implementation.
+/// Messages may be lost, duplicated, delayed and reordered, but must not be altered, so protect
+/// them with a checksum. Use [`testing::cluster`](crate::testing::cluster) to check an
+/// implementation.
 ///
-/// When it is dropped, the transport must stop delivering and end its threads.
+/// When it is dropped, the transport must stop delivering messages and shut down its threads.
 pub trait Cluster: Send + Sync + 'static {
     /// Starts passing incoming messages to [`Inbox::deliver`] and incoming requests to
     /// [`Inbox::respond`]. It is called once, before the first message is sent.
@@ -30,8 +31,10 @@ pub trait Cluster: Send + Sync + 'static {
     /// retransmission. [`Message::class`] indicates which messages may overtake others.
     fn send(&self, to: ReplicaId, message: Box<Message>);
 
-    /// Receives the complete list of members whenever it changes. Keep the address of a removed
-    /// member until another member needs it, because it may still be notified of its removal.
+    /// Called with the complete list of members whenever it changes.
+    ///
+    /// Keep the address of a removed member until another member needs it, because the member may
+    /// still have to be notified of its removal.
     fn members_changed(&self, members: &[Member]) {
         let _ = members;
     }
@@ -39,23 +42,24 @@ pub trait Cluster: Send + Sync + 'static {
     /// Returns the size limit of an encoded message or request. Larger proposals are rejected.
     fn max_message_bytes(&self) -> usize;
 
-    /// Sends a request to the replica at `address`, and blocks until it has the bytes that
-    /// [`Inbox::respond`] returned there.
+    /// Sends a request to the replica at `address`, and blocks until it receives the response from
+    /// that replica's [`Inbox::respond`].
     ///
-    /// This method is optional. [`Builder::join`](crate::Builder::join), [`Client`](crate::Client)
-    /// and the repair of corrupt data need it. It must work before and without
-    /// [`start`](Self::start), and on several threads concurrently. It must deliver the request at
-    /// most once, and give up after `timeout` without progress. The library retries.
+    /// This method is optional, but [`Builder::join`](crate::Builder::join),
+    /// [`Client`](crate::Client) and the repair of corrupt data require it. It must work even if
+    /// [`start`](Self::start) is never called, and from several threads concurrently. It must
+    /// deliver the request at most once, and fail after `timeout` without progress. The library
+    /// handles retries.
     ///
     /// # Errors
     /// Two kinds of error mean that the request was **definitely not delivered**:
     ///
     /// - [`ConnectionRefused`](io::ErrorKind::ConnectionRefused): the replica is unreachable. Use
-    ///   it for any failure before the request is sent, and never afterwards.
-    /// - [`Unsupported`](io::ErrorKind::Unsupported): the transport has no requests, which is the
-    ///   default.
+    ///   it for any failure before the request is sent, and never afterward.
+    /// - [`Unsupported`](io::ErrorKind::Unsupported): the transport does not support requests. The
+    ///   default implementation returns this error.
     ///
-    /// After any other kind, the library assumes that the request may have been executed.
+    /// After any other kind of error, the library assumes that the request may have been executed.
     fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
         let _ = (address, request, timeout);
         let text = "the transport does not implement `Cluster::request`";
@@ -69,12 +73,12 @@ impl fmt::Debug for dyn Cluster {
     }
 }
 
-/// Starts a transport that may have been shared for requests until now.
+/// Starts a transport that may previously have been shared for requests.
 ///
 /// # Panics
-/// If it is still shared.
+/// Panics if the transport is still shared.
 pub(crate) fn start(cluster: &mut Arc<dyn Cluster>, inbox: Inbox) -> io::Result<()> {
-    let cluster = Arc::get_mut(cluster).expect("a transport is not shared while it starts");
+    let cluster = Arc::get_mut(cluster).expect("transport should not be shared while it starts");
     cluster.start(inbox)
 }
 
@@ -95,33 +99,35 @@ impl Inbox {
     /// Executes a request from [`Cluster::request`], and returns the response, which may be empty.
     /// Failures are encoded in the response.
     ///
-    /// It blocks until the request has completed, which may take seconds and needs messages to
-    /// flow, so never call it on a thread that also [delivers](Self::deliver) them. Limit the
-    /// number of concurrent calls. A request can change the state and the membership, so accept
-    /// requests only from trusted senders.
+    /// This method blocks until the request has completed, which may take seconds and depends on
+    /// incoming messages. Never call it on a thread that also [delivers](Self::deliver) messages,
+    /// and limit the number of concurrent calls. A request can change the state and the membership,
+    /// so accept requests only from trusted senders.
     #[must_use = "the sender is waiting for the response"]
     pub fn respond(&self, request: Bytes) -> Bytes {
         self.target.call(request).unwrap_or_default()
     }
 
-    /// Reports that recent messages to `peer` may be lost.
+    /// Reports that recent messages to `peer` may have been lost.
     pub fn unreachable(&self, peer: ReplicaId) {
         self.target.unreachable(peer);
     }
 
-    /// Reports that `by` refuses this replica, and why. Without a leader, the replica's status and errors say so.
+    /// Reports that the peer `by` has rejected this replica. While the replica has no leader, its
+    /// status and errors include the reason.
     pub fn refused(&self, by: ReplicaId, reason: impl Into<Arc<str>>) {
         let reason = reason.into();
         self.target.refused(Refused { by, reason });
     }
 
-    /// Reports that a replica was reached at this address. The group records it if the replica has moved.
+    /// Reports that a replica was reached at this address. If the replica has moved, the membership
+    /// is updated.
     #[cfg(feature = "net")]
     pub(crate) fn found(&self, id: ReplicaId, address: &str) {
         self.target.found(id, address);
     }
 
-    /// Tells the observer of an event.
+    /// Passes an event to the observer.
     pub(crate) fn tell(&self, event: &Event) {
         self.target.tell(event);
     }
@@ -137,10 +143,10 @@ impl fmt::Debug for Inbox {
     }
 }
 
-/// A replica, as its cluster sees it.
+/// The transport-facing interface of a replica.
 #[cfg_attr(
     not(feature = "net"),
-    expect(dead_code, reason = "only the built-in cluster uses some")
+    expect(dead_code, reason = "only the TCP transport uses some of these methods")
 )]
 pub(crate) trait Deliver: Send + Sync {
     fn message(&self, message: Box<Message>);

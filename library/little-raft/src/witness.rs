@@ -7,15 +7,15 @@ use little_raft_engine::Context;
 use little_raft_engine::encoding::Encoding;
 use little_raft_engine::raw::{Kind, RawStateMachine};
 
-/// The placeholder state machine of a witness, a replica that votes but stores no state.
+/// The placeholder state machine of a witness, which is a replica that votes but stores no state.
 ///
-/// Two full replicas and a witness survive the loss of any one of them. The witness keeps entries
-/// only until enough full replicas have synced them, and leads only to pass on entries that no
-/// other replica has. It cannot propose commands or serve reads.
+/// A cluster of two full replicas and a witness tolerates the loss of any one of them. The witness
+/// keeps entries only until enough full replicas have synced them, and becomes the leader only to
+/// replicate entries that no other replica has. It cannot propose commands or serve reads.
 ///
-/// Name the initial witnesses in [`BootstrapOptions`](crate::config::BootstrapOptions), or add one
-/// with [`MemberChange::add_witness`](crate::cluster::MemberChange::add_witness). A member cannot
-/// change between a witness and a full replica.
+/// List the initial witnesses in [`BootstrapOptions`](crate::config::BootstrapOptions), or add one
+/// with [`MemberChange::add_witness`](crate::cluster::MemberChange::add_witness). A witness cannot
+/// be converted to a full replica, or vice versa.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -28,14 +28,14 @@ use little_raft_engine::raw::{Kind, RawStateMachine};
 /// let start = |id: u64| {
 ///     Replica::builder(id)
 ///         .members(members)
-///         .bootstrap(|it| it.witnesses = vec![3.into()])
+///         .bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])
 /// #       .storage(MemoryStorage::new()).cluster(hub.link(id))
 ///         .start(Counter::default)
 /// };
 /// let (first, second) = (start(1)?, start(2)?);
 /// let witness = Replica::builder(3)
 ///     .members(members)
-///     .bootstrap(|it| it.witnesses = vec![3.into()])
+///     .bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])
 /// #   .storage(MemoryStorage::new()).cluster(hub.link(3))
 ///     .start_witness()?;
 /// assert_eq!(first.propose(1).wait()?, 1);

@@ -1,4 +1,5 @@
-//! The mistakes that people make with a running group. Each gets an error that says what to do, and changes nothing.
+//! Common operator mistakes in a running cluster. Each returns an actionable error and changes
+//! nothing.
 #![cfg(feature = "tls")]
 #![allow(missing_docs)]
 
@@ -16,7 +17,8 @@ use little_raft::request::{Once, ProposeOptions};
 use little_raft::{Builder, Client, Replica};
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 
-/// A mistake: its name, the attempt, which returns the error, and a text that the error must contain.
+/// A test case: its name, an attempt that returns the error message, and a substring that the
+/// message must contain.
 type Row<'a> = (&'a str, &'a dyn Fn() -> String, &'a str);
 
 #[test]
@@ -26,7 +28,7 @@ fn mistakes_are_explained_and_change_nothing() {
     let mut initial_members = members(4);
     let (_, fourth) = initial_members
         .pop()
-        .expect("one more than the initial members");
+        .expect("member list should not be empty");
     let (first, third) = (&initial_members[0].1, &initial_members[2].1);
     let builder = |id: u64, dir: &Dir| {
         let builder = Replica::<Journal>::builder(id).data_dir(dir.0.join(id.to_string()));
@@ -34,7 +36,7 @@ fn mistakes_are_explained_and_change_nothing() {
     };
     let error = |builder: Builder<Journal>| {
         let started = builder.start(Journal::default).map(drop);
-        started.expect_err("it is a mistake").to_string()
+        started.expect_err("the attempt should fail").to_string()
     };
     let join = |id: u64, at: &str| {
         let builder = builder(id, &other).join([at]).address(&fourth);
@@ -43,9 +45,9 @@ fn mistakes_are_explained_and_change_nothing() {
 
     let group = [1, 2, 3].map(|id| {
         let initial_member = builder(id, &dir).members(initial_members.clone());
-        initial_member.start(Journal::default).expect("it starts")
+        initial_member.start(Journal::default).expect("replica should start")
     });
-    until("all are bound to their directories", || {
+    until("all members are bound to their directories", || {
         let members = group[0].status().members;
         let mut bound = members.iter().map(|member| member.directory_id.is_some());
         bound.all(|is_bound| is_bound).then_some(())
@@ -54,7 +56,7 @@ fn mistakes_are_explained_and_change_nothing() {
     let client = Client::<Witness>::new([first.as_str()]);
     let change = |change: MemberChange| {
         let changed = outcome(client.change_members(change));
-        changed.expect_err("it is a mistake").to_string()
+        changed.expect_err("the attempt should fail").to_string()
     };
     let unknown_session = Once {
         session: 999,
@@ -64,47 +66,47 @@ fn mistakes_are_explained_and_change_nothing() {
 
     let rows: &[Row<'_>] = &[
         (
-            "joins with an id in use",
+            "join with an id that is in use",
             &|| error(join(2, first)),
             "id 2 belongs to a member with another data directory",
         ),
         (
-            "joins at an address in use",
+            "join with an address that is in use",
             &|| error(join(4, first).address(third).listen(&fourth)),
             "is the address of replica 3",
         ),
         (
-            "listens on a port in use",
+            "listen on a port that is in use",
             &|| error(join(4, first).address(third)),
             "the port is in use",
         ),
         (
-            "gives no address of its own",
+            "join without an own address",
             &|| error(builder(4, &other).join([first])),
-            "give its own host:port",
+            "set its host:port",
         ),
         (
-            "joins another cluster",
+            "join a different cluster",
             &|| error(join(4, first).bootstrap(|bootstrap| bootstrap.cluster_id = Some(7))),
             "not to 0000000000000007",
         ),
         (
-            "joins where nobody is",
+            "join an address with no listener",
             &|| error(join(4, "127.0.0.1:1")),
             "127.0.0.1:1: ",
         ),
         (
-            "joins a web server",
+            "join a web server",
             &|| error(join(4, &web_server())),
-            "has answered",
+            "no member responded",
         ),
         (
-            "comes from another version",
+            "connect with another protocol version",
             &|| greet_as_version(99, first),
             "version",
         ),
         (
-            "starts a second replica on a directory",
+            "start a second replica in the same directory",
             &|| {
                 error(
                     builder(1, &dir)
@@ -115,45 +117,45 @@ fn mistakes_are_explained_and_change_nothing() {
             "in use",
         ),
         (
-            "has other members than before",
+            "restart with different initial members",
             &with_other_members,
-            "give the initial members again",
+            "specify the original initial members",
         ),
         (
-            "removes who is no member",
+            "remove a non-member",
             &|| change(MemberChange::new().remove(9)),
-            "replica 9 is no member",
+            "replica 9 is not a member",
         ),
         (
-            "adds an id twice",
+            "add an id twice",
             &|| change(MemberChange::new().add(2, &fourth)),
-            "replica 2 is a member already",
+            "replica 2 is already a member",
         ),
         (
-            "adds an address without a port",
+            "add an address without a port",
             &|| change(MemberChange::new().add(4, "host")),
-            "of the form host:port",
+            "expected host:port",
         ),
         (
-            "changes nothing",
+            "submit an empty change",
             &|| change(MemberChange::new()),
-            "the change is empty",
+            "change is empty",
         ),
         (
-            "names an unknown session",
+            "use an unknown session",
             &|| {
                 let options = ProposeOptions::new().once(unknown_session);
                 let proposed = outcome(group[0].propose_with("x".into(), options));
-                proposed.expect_err("it is a mistake").to_string()
+                proposed.expect_err("the attempt should fail").to_string()
             },
-            "register another",
+            "register a new session",
         ),
-        ("has no certificate", &without_certificate, "TLS"),
+        ("connect without a certificate", &without_certificate, "TLS"),
     ];
     for (what, attempt, text) in rows {
         let said = attempt();
-        assert!(said.contains(text), "who {what} hears: {said}");
-        assert_eq!(group[0].status().members_version, version, "who {what}");
+        assert!(said.contains(text), "{what}: unexpected error: {said}");
+        assert_eq!(group[0].status().members_version, version, "{what}: the membership changed");
     }
     assert!(!other.0.join("2").exists() && !other.0.join("4").exists());
     let commands = outcome(group[0].read(|journal| journal.commands.len()));
@@ -161,10 +163,10 @@ fn mistakes_are_explained_and_change_nothing() {
     stop(group);
 }
 
-/// Returns the address of a program that speaks something else.
+/// Starts a server that speaks HTTP, and returns its address.
 fn web_server() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("it is bound").to_string();
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+    let address = listener.local_addr().expect("listener should be bound").to_string();
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
@@ -173,47 +175,47 @@ fn web_server() -> String {
     address
 }
 
-/// Sends the head of a greeting, and returns the answer.
+/// Sends a handshake header with the given protocol version, and returns the response.
 fn greet_as_version(version: u16, address: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("it listens");
+    let mut stream = TcpStream::connect(address).expect("connect should succeed");
     let mut greeting = b"LRhi".to_vec();
     greeting.extend(version.to_le_bytes());
     greeting.extend(4_u16.to_le_bytes());
     greeting.extend([0; 4]);
-    stream.write_all(&greeting).expect("it listens");
-    stream.set_read_timeout(Some(BOUND)).expect("it can be set");
+    stream.write_all(&greeting).expect("write should succeed");
+    stream.set_read_timeout(Some(BOUND)).expect("timeout should be valid");
     let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).expect("it answers");
+    stream.read_to_end(&mut answer).expect("replica should respond");
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// Starts a replica again with another list of initial members.
+/// Restarts a replica with a different list of initial members.
 fn with_other_members() -> String {
     let (dir, members) = (Dir::new("other-members"), members(2));
     let start = |members: &[(u64, String)]| {
         let replica = Replica::builder(1).members(members.to_vec());
         replica.data_dir(&dir.0).start(Journal::default)
     };
-    stop([start(&members[..1]).expect("it starts")]);
+    stop([start(&members[..1]).expect("replica should start")]);
     let started = start(&members).map(drop);
-    started.expect_err("it is a mistake").to_string()
+    started.expect_err("the attempt should fail").to_string()
 }
 
-/// Calls a replica that speaks TLS from a program that doesn't.
+/// Sends a request without TLS to a replica that requires it.
 fn without_certificate() -> String {
     let (dir, members) = (Dir::new("no-certificate"), members(1));
-    let key = KeyPair::generate().expect("a key");
-    let own = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a host");
-    let own = CertifiedIssuer::self_signed(own, key).expect("a certificate");
-    std::fs::create_dir_all(&dir.0).expect("a directory");
+    let key = KeyPair::generate().expect("key generation should succeed");
+    let own = CertificateParams::new(["127.0.0.1".to_owned()]).expect("host name should be valid");
+    let own = CertifiedIssuer::self_signed(own, key).expect("signing should succeed");
+    std::fs::create_dir_all(&dir.0).expect("temp dir should be writable");
     let [certificate, key] = ["own.pem", "own.key"].map(|name| dir.0.join(name));
-    std::fs::write(&certificate, own.pem()).expect("it is written");
-    std::fs::write(&key, own.key().serialize_pem()).expect("it is written");
+    std::fs::write(&certificate, own.pem()).expect("write should succeed");
+    std::fs::write(&key, own.key().serialize_pem()).expect("write should succeed");
     let replica = Replica::builder(1).members(members.clone());
     let replica = replica.tls(Tls::from_files(&certificate, &key, &certificate));
     let replica = replica.data_dir(dir.0.join("1")).start(Journal::default);
-    let replica = replica.expect("it starts");
-    outcome(replica.read(|_| ())).expect("it leads");
+    let replica = replica.expect("replica should start");
+    outcome(replica.read(|_| ())).expect("read should succeed");
     let client = Client::<Journal>::new([members[0].1.as_str()]);
     let asked = outcome(
         client
@@ -223,5 +225,5 @@ fn without_certificate() -> String {
     let commands = outcome(replica.read(|journal| journal.commands.len()));
     assert_eq!(commands, Ok(0));
     stop([replica]);
-    asked.expect_err("it has no certificate").to_string()
+    asked.expect_err("the attempt should fail").to_string()
 }

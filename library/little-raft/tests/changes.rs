@@ -1,4 +1,4 @@
-//! The outcome of membership changes under failures: the reported outcome is always true.
+//! Membership changes under failures. The reported outcome must always be accurate.
 #![allow(missing_docs)]
 
 mod common;
@@ -28,7 +28,7 @@ fn joining(group: &Group, id: u64) -> Replica<Journal> {
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster));
     let builder = builder.storage(MemoryStorage::new()).timing(timing());
     let builder = builder.cluster(group.hub.link(id));
-    builder.start(Journal::default).expect("it starts")
+    builder.start(Journal::default).expect("replica should start")
 }
 
 /// Returns all memberships in a log, in order.
@@ -38,7 +38,8 @@ fn history(storage: &MemoryStorage) -> Vec<Membership> {
     entries.filter_map(|entry| entry.membership()).collect()
 }
 
-/// Waits until the leader has no more membership changes of its own to make, and returns the version.
+/// Waits until the leader has completed its automatic membership changes, and returns the
+/// membership version.
 fn settled(group: &Group) -> u64 {
     until("the data directories are bound", || {
         let statuses: Vec<_> = group.running().map(Replica::status).collect();
@@ -54,7 +55,7 @@ fn settled(group: &Group) -> u64 {
     })
 }
 
-/// Partitions the leader while only its log has this change, and waits for a new leader.
+/// Partitions the leader, appends the change to its log only, and waits for a new leader.
 fn cut_off(group: &Group, change: MemberChange) -> Lost {
     settled(group);
     let old = group.leader();
@@ -64,7 +65,7 @@ fn cut_off(group: &Group, change: MemberChange) -> Lost {
         .map(|_| group.at(old).propose("lost".into()))
         .collect();
     let change = group.at(old).change_members(change);
-    let new = until("another leads", || {
+    let new = until("another replica is the leader", || {
         let mut others = group.running().filter(|replica| replica.id().0 != old);
         let leader = others.find_map(|replica| replica.status().leader)?.0;
         (leader != old).then_some(leader)
@@ -78,14 +79,14 @@ struct Lost {
     change: Pending<Membership, MembersError>,
 }
 
-/// Pitfall 54: the old leader catches up by a snapshot, which does not show whether the change was committed.
+/// The old leader catches up from a snapshot, which does not show whether the change was committed.
 #[test]
 fn p54_a_change_that_a_snapshot_covers_is_unknown() {
     let group = Group::with(3, |builder| builder.options(|options| options.snapshot_entries = 20));
     let Lost { new, change } = cut_off(&group, MemberChange::new().add(4, "four"));
     let log = group.storages[new as usize - 1].reader();
-    until("the log begins after it", || {
-        outcome(group.at(new).propose("more".into())).expect("two of three are up");
+    until("the log is compacted past the change", || {
+        outcome(group.at(new).propose("more".into())).expect("a majority should be up");
         let last = group.at(new).status().last;
         (last > 20 && log.entries(20, 20, 1).is_err()).then_some(())
     });
@@ -94,17 +95,17 @@ fn p54_a_change_that_a_snapshot_covers_is_unknown() {
     assert_eq!(group.at(new).status().members.len(), 3);
 }
 
-/// Pitfall 54: another entry was committed in place of the change, or the new log is still shorter. In both cases the
-/// change was certainly not made, so it is proposed again.
+/// If another entry was committed in place of the change, or the new leader's log is shorter, the
+/// change was definitely not applied and is proposed again.
 #[test]
 fn p54_a_change_that_another_leader_replaced_is_made_again() {
     let group = Group::new(3);
     let change = MemberChange::new().add_learner(4, "four");
     let Lost { new, change } = cut_off(&group, change);
     group.hub.heal();
-    let members = outcome(change).expect("it is made in the end");
+    let members = outcome(change).expect("change should eventually succeed");
     assert!(members.member(ReplicaId(4)).is_some());
-    until("it is made everywhere", || {
+    until("the new leader has applied the change", || {
         (group.at(new).status().members.len() == 4).then_some(())
     });
 }
@@ -116,7 +117,7 @@ fn who_was_removed_before_it_voted_has_not_joined() {
     let joins = group
         .at(follower)
         .change_members(MemberChange::new().add(9, "nobody"));
-    until("it is a member", || {
+    until("the member is added", || {
         (group.at(leader).status().members.len() == 4).then_some(())
     });
     outcome(
@@ -124,14 +125,14 @@ fn who_was_removed_before_it_voted_has_not_joined() {
             .at(leader)
             .change_members(MemberChange::new().remove(9)),
     )
-    .expect("it leaves");
+    .expect("removal should succeed");
     let members = vec![ReplicaId(9)];
-    let error = outcome(joins).expect_err("it never voted");
+    let error = outcome(joins).expect_err("the member should never be promoted");
     assert_eq!(error, MembersError::Undone { members });
     assert!(
         error
             .to_string()
-            .contains("replica 9 joined, and another change took that back")
+            .contains("replica 9 joined, but was removed or demoted")
     );
 }
 
@@ -140,24 +141,24 @@ fn who_never_starts_does_not_vote_and_it_is_said_why() {
     let group = Group::new(3);
     for (id, by) in [(4, group.leader()), (5, group.follower())] {
         let error = outcome(group.at(by).change_members(soon().add(id, format!("{id}"))));
-        let error = error.expect_err("nobody of that name ever starts");
+        let error = error.expect_err("the new replica should never start");
         let (id, why) = (ReplicaId(id), ChangeError::Lags(ReplicaId(id), None));
         let members = vec![id];
         assert_eq!(error, MembersError::NotCaughtUp { members, why });
         let error = outcome(group.at(by).change_members(soon().promote(id)));
-        let error = error.expect_err("it has not caught up").to_string();
-        let text = format!("replica {id} is out of contact");
+        let error = error.expect_err("a lagging learner should not be promoted").to_string();
+        let text = format!("replica {id} is unreachable");
         assert!(error.contains(&text), "{error}");
-        outcome(group.at(by).change_members(soon().remove(id))).expect("it is removed");
+        outcome(group.at(by).change_members(soon().remove(id))).expect("removal should succeed");
     }
 }
 
-/// The leader supplies the names, as the scenario `p35_no_quorum_would_be_left` of the core shows.
+/// The leader supplies the ids, as the core's scenario `p35_no_quorum_would_be_left` shows.
 #[test]
 fn who_is_needed_and_away_is_named() {
     let error = ChangeError::NoQuorum(vec![ReplicaId(3), ReplicaId(5)]);
     let text = MembersError::Refused(error).to_string();
-    let begin = "there is no majority without replica 3, replica 5, out of contact now";
+    let begin = "there would be no quorum without replica 3, replica 5 (currently unreachable)";
     assert!(text.starts_with(begin), "{text}");
 }
 
@@ -167,17 +168,17 @@ fn one_replica_takes_the_place_of_another_in_one_step() {
     let (leader, old) = (group.leader(), group.follower());
     let new = joining(&group, 4);
     let change = MemberChange::new().replace(old, 4, "four");
-    let members = outcome(group.at(leader).change_members(change)).expect("it is replaced");
+    let members = outcome(group.at(leader).change_members(change)).expect("replacement should succeed");
     let rest = (1..=4).filter(|id| *id != old).collect::<Vec<u64>>();
     assert_eq!(voters(&members), rest);
-    let reason = until("who was replaced stops", || group.at(old).status().stopped);
+    let reason = until("the replaced replica stops", || group.at(old).status().stopped);
     assert_eq!(reason, StopReason::Removed);
-    outcome(new.propose("on".into())).expect("the group goes on");
+    outcome(new.propose("on".into())).expect("proposal should succeed");
     for members in history(&group.storages[leader as usize - 1]) {
         let count = voters(&members).len();
         assert!(
             members.is_joint() || count == 3,
-            "{count} voters for a while"
+            "an intermediate membership had {count} voters"
         );
     }
 }
@@ -187,10 +188,10 @@ fn who_is_asked_to_leave_itself_does_and_says_so() {
     let group = Group::new(3);
     let follower = group.follower();
     let away = MemberChange::new().remove(follower);
-    let left = outcome(group.at(follower).change_members(away)).expect("it leaves");
+    let left = outcome(group.at(follower).change_members(away)).expect("removal should succeed");
     let others: Vec<u64> = (1..=3).filter(|id| *id != follower).collect();
     assert_eq!(voters(&left), others);
-    let reason = until("it stops", || group.at(follower).status().stopped);
+    let reason = until("the removed replica stops", || group.at(follower).status().stopped);
     assert_eq!(reason, StopReason::Removed);
     let members = group.at(others[0]).status().members;
     let stay: Vec<u64> = members.iter().map(|member| member.id.0).collect();
@@ -202,9 +203,9 @@ fn a_single_voter_is_replaced() {
     let group = Group::new(1);
     let new = joining(&group, 2);
     let change = MemberChange::new().replace(1, 2, "two");
-    let members = outcome(group.at(1).change_members(change)).expect("it is replaced");
+    let members = outcome(group.at(1).change_members(change)).expect("replacement should succeed");
     assert_eq!(voters(&members), [2]);
-    outcome(new.propose("on".into())).expect("the new one goes on alone");
+    outcome(new.propose("on".into())).expect("proposal should succeed");
 }
 
 #[test]
@@ -212,15 +213,15 @@ fn who_is_replaced_votes_until_the_new_one_has_caught_up() {
     let group = Group::new(3);
     let (leader, old) = (group.leader(), group.follower());
     let change = soon().replace(old, 4, "four");
-    let error = outcome(group.at(leader).change_members(change)).expect_err("4 hasn't started");
+    let error = outcome(group.at(leader).change_members(change)).expect_err("replica 4 should not be running");
     let (members, why) = (vec![ReplicaId(4)], ChangeError::Lags(ReplicaId(4), None));
     assert_eq!(error, MembersError::NotCaughtUp { members, why });
     let error = error.to_string();
-    assert!(error.contains("replica 4 is out of contact"), "{error}");
+    assert!(error.contains("replica 4 is unreachable"), "{error}");
     let newest = history(&group.storages[leader as usize - 1]).pop();
-    assert_eq!(voters(&newest.expect("4 was added")), [1, 2, 3]);
+    assert_eq!(voters(&newest.expect("log should contain a membership")), [1, 2, 3]);
     let _new = joining(&group, 4);
-    let reason = until("it has caught up", || group.at(old).status().stopped);
+    let reason = until("the replaced replica stops", || group.at(old).status().stopped);
     assert_eq!(reason, StopReason::Removed);
 }
 
@@ -230,16 +231,16 @@ fn a_replacement_goes_on_without_whoever_was_asked_for_it() {
     let (leader, asked) = (group.leader(), group.follower());
     let old = (1..=3)
         .find(|id| ![leader, asked].contains(id))
-        .expect("there are three");
+        .expect("a third replica should exist");
     let change = MemberChange::new().replace(old, 4, "four");
     let replaced = group.at(asked).change_members(change);
-    until("4 has joined", || {
+    until("replica 4 is added", || {
         (group.at(leader).status().members.len() == 4).then_some(())
     });
     group.kill(asked);
     assert_eq!(outcome(replaced), Err(MembersError::Unknown));
     let _new = joining(&group, 4);
-    let reason = until("4 has taken its place", || group.at(old).status().stopped);
+    let reason = until("the replaced replica stops", || group.at(old).status().stopped);
     assert_eq!(reason, StopReason::Removed);
 }
 
@@ -248,10 +249,10 @@ fn what_is_wrong_with_a_replacement_is_said_before_anything_changes() {
     let group = Group::new(3);
     let version = settled(&group);
     let refused = [
-        (soon().replace(9, 4, "four"), "replica 9 is no member"),
+        (soon().replace(9, 4, "four"), "replica 9 is not a member"),
         (
             soon().replace(1, 3, "three"),
-            "replica 3 is a member already",
+            "replica 3 is already a member",
         ),
         (
             soon().replace(1, 4, "four").expecting(version + 7),
@@ -259,13 +260,13 @@ fn what_is_wrong_with_a_replacement_is_said_before_anything_changes() {
         ),
         (
             soon().replace(1, 4, "four").remove(1).remove(2).remove(3),
-            "nobody would be left",
+            "no voter would remain",
         ),
     ];
     for (change, text) in refused {
         for id in [group.leader(), group.follower()] {
             let error = outcome(group.at(id).change_members(change.clone()));
-            let error = error.expect_err("it can't be done").to_string();
+            let error = error.expect_err("change should be rejected").to_string();
             assert!(error.contains(text), "{error}");
             assert!(error.contains("nothing was changed"), "{error}");
         }
@@ -278,8 +279,8 @@ fn what_is_no_change_no_id_or_no_address_changes_nothing() {
     let dir = Dir::new("no-change");
     let builder = Replica::builder(1).members(members(1)).timing(timing());
     let replica = builder.data_dir(&dir.0).start(Journal::default);
-    let replica = replica.expect("it starts");
-    let version = until("its data directory is bound", || {
+    let replica = replica.expect("replica should start");
+    let version = until("the data directory is bound", || {
         let status = replica.status();
         let is_bound = status.members[0].directory_id.is_some();
         is_bound.then_some(status.members_version)
@@ -308,5 +309,5 @@ fn what_is_no_change_no_id_or_no_address_changes_nothing() {
     }
     assert_eq!(replica.status().members_version, version);
     let change = soon().add_learner(2, "[::1]:7001");
-    outcome(replica.change_members(change)).expect("that is an address");
+    outcome(replica.change_members(change)).expect("an IPv6 address should be valid");
 }

@@ -1,4 +1,4 @@
-//! Programs outside of the group: they propose, ask and change members over real sockets.
+//! Proposals, leader queries and membership changes from a client, over real sockets.
 #![allow(missing_docs)]
 
 mod common;
@@ -33,7 +33,7 @@ impl Group {
         };
         for id in 1..=count {
             let replica = group.builder(id).members(group.members.clone());
-            let replica = replica.start(Journal::default).expect("it starts");
+            let replica = replica.start(Journal::default).expect("replica should start");
             group.replicas.push(Some(replica));
         }
         group
@@ -65,24 +65,24 @@ impl Group {
 
     fn restart(&mut self, id: u64) {
         let replica = self.builder(id).members(self.members.clone());
-        let replica = replica.start(Journal::default).expect("it starts again");
+        let replica = replica.start(Journal::default).expect("replica should restart");
         self.replicas[id as usize - 1] = Some(replica);
     }
 }
 
-/// The client was told of one replica only, and that is lost, too.
+/// The client starts with only one address, and that replica can fail too.
 #[test]
 fn commands_from_outside_count_once_while_leaders_die() {
     let mut group = Group::new("outside", 3);
     let client = Client::<Journal>::new([group.address(1)]);
-    outcome(client.propose("first".into())).expect("it is applied");
+    outcome(client.propose("first".into())).expect("proposal should succeed");
     thread::scope(|scope| {
         for thread in 0..4 {
             let client = &client;
             scope.spawn(move || {
                 for number in 0..100 {
                     let done = outcome(client.propose(format!("{thread}: {number}").into()));
-                    done.expect("it is applied");
+                    done.expect("proposal should succeed");
                 }
             });
         }
@@ -93,16 +93,17 @@ fn commands_from_outside_count_once_while_leaders_die() {
             group.restart(leader);
         }
     });
-    let read = group.running().next().expect("all run");
+    let read = group.running().next().expect("replica should be running");
     let commands = outcome(read.read(|journal| journal.commands.clone()));
-    let mut commands = commands.expect("it is read");
+    let mut commands = commands.expect("read should succeed");
     assert_eq!(commands.len(), 401);
     commands.sort();
     commands.dedup();
-    assert_eq!(commands.len(), 401, "one was applied twice");
+    assert_eq!(commands.len(), 401, "a command was applied twice");
 }
 
-/// The replica that was asked can't tell the outcome, because its state machine hangs. The others have applied the command.
+/// The first replica cannot report the outcome because its state machine hangs, but the others have
+/// applied the command.
 #[test]
 fn a_command_whose_outcome_was_lost_is_not_applied_again() {
     let mut group = Group::new("outside-lost", 3);
@@ -115,13 +116,13 @@ fn a_command_whose_outcome_was_lost_is_not_applied_again() {
     let first = group.builder(1).members(group.members.clone());
     let first = first
         .start(common::prepared(machine))
-        .expect("it starts again");
+        .expect("replica should restart");
     let client = Client::<Journal>::new([group.address(1)]);
     let done = outcome(client.propose("stuck".into()));
-    assert_eq!(done.expect("another one knows"), 1);
-    let commands = group.running().next().expect("two run");
+    assert_eq!(done.expect("another replica should report the outcome"), 1);
+    let commands = group.running().next().expect("replica should be running");
     let commands = outcome(commands.read(|journal| journal.commands.clone()));
-    assert_eq!(commands.expect("it is read"), ["stuck"]);
+    assert_eq!(commands.expect("read should succeed"), ["stuck"]);
     stuck.store(false, Ordering::SeqCst);
     stop([first]);
 }
@@ -134,8 +135,8 @@ fn the_leader_answers_questions_from_outside() {
         group.running().next().map(|replica| replica.status().term),
     );
     let client = Client::<Journal>::new([group.address(leader)]);
-    let answer = outcome(client.ask_leader("who leads")).expect("it answers");
-    let expected = format!("{leader} asks who leads in term {}", term.expect("all run"));
+    let answer = outcome(client.ask_leader("who leads")).expect("leader should respond");
+    let expected = format!("{leader} asks who leads in term {}", term.expect("replica should be running"));
     assert_eq!(answer, expected);
     let too_long = outcome(client.ask_leader(vec![0; (16 << 10) + 1]));
     assert!(
@@ -143,13 +144,13 @@ fn the_leader_answers_questions_from_outside() {
         "{too_long:?}"
     );
     group.stop(leader);
-    outcome(client.ask_leader("who leads")).expect("another one answers");
+    outcome(client.ask_leader("who leads")).expect("new leader should respond");
 }
 
 #[test]
 fn members_change_from_outside_while_leaders_die() {
     let mut group = Group::new("outside-members", 3);
-    let new = members(4).pop().expect("one more").1;
+    let new = members(4).pop().expect("member list should not be empty").1;
     let lost = 1 + group.leader() % 3;
     group.stop(lost);
     let client = Client::<Journal>::new(group.members.iter().map(|(_, address)| address.as_str()));
@@ -158,29 +159,29 @@ fn members_change_from_outside_while_leaders_die() {
         .builder(4)
         .members((group.members.iter().cloned()).chain([(4, new.clone())]))
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
-    let joined = joins.start(Journal::default).expect("it starts");
+    let joined = joins.start(Journal::default).expect("replica should start");
     let change = MemberChange::new().replace(lost, 4, &new).within(BOUND);
     let changed = client.change_members(change);
     let leader = group.leader();
     group.stop(leader);
     group.restart(leader);
-    let members = outcome(changed).expect("it is replaced");
+    let members = outcome(changed).expect("replacement should succeed");
     assert!(members.is_voter(joined.id()) && members.member(ReplicaId(lost)).is_none());
-    // It is no member any more. That is no success: a wrong number would look the same.
+    // Removing a non-member is an error, because it cannot be distinguished from a mistyped id.
     let again = outcome(client.change_members(MemberChange::new().remove(lost)));
-    let text = again.expect_err("it has left").to_string();
+    let text = again.expect_err("removing a non-member should fail").to_string();
     assert!(
-        text.contains(&format!("replica {lost} is no member")),
+        text.contains(&format!("replica {lost} is not a member")),
         "{text}"
     );
     let outdated = MemberChange::new().remove(4).expecting(1);
     let text = outcome(client.change_members(outdated))
-        .expect_err("it is")
+        .expect_err("an outdated version should be rejected")
         .to_string();
-    assert!(text.contains("not at 1"), "{text}");
+    assert!(text.contains("expected 1"), "{text}");
     assert!(
         outcome(client.members())
-            .expect("it is told")
+            .expect("membership request should succeed")
             .is_voter(joined.id())
     );
     stop([joined]);
@@ -191,15 +192,15 @@ fn who_reaches_no_majority_hears_why_in_time() {
     let soon = Duration::from_millis(300);
     let nobody = Client::<Journal>::new(["127.0.0.1:1"]).timeout(soon);
     let nobody = outcome(nobody.propose("x".into()));
-    let text = nobody.expect_err("nobody listens").to_string();
+    let text = nobody.expect_err("connection should be refused").to_string();
     assert!(text.contains("127.0.0.1:1: "), "{text}");
 
     let mut group = Group::new("no-majority", 3);
     let client = Client::<Journal>::new([group.address(1)]);
-    outcome(client.propose("x".into())).expect("it is applied");
+    outcome(client.propose("x".into())).expect("proposal should succeed");
     group.stop(2);
     group.stop(3);
-    until("it steps down", || {
+    until("the leader steps down", || {
         group
             .running()
             .all(|replica| replica.status().leader.is_none())
@@ -215,7 +216,7 @@ fn who_reaches_no_majority_hears_why_in_time() {
     );
 }
 
-/// A witness has no state machine. It tells where the others are.
+/// A witness has no state machine, but it returns the addresses of the other members.
 #[test]
 fn a_witness_sends_clients_on() {
     let _bound = Bound::new();
@@ -229,16 +230,16 @@ fn a_witness_sends_clients_on() {
     };
     let _full = [1, 2].map(|id| {
         let replica = builder(id).start(Journal::default);
-        replica.expect("it starts")
+        replica.expect("replica should start")
     });
     let third = Replica::builder(3).data_dir(dir.0.join("3"));
     let third = third
         .members(members.clone())
         .bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])
         .timing(timing());
-    let _witness = third.start_witness().expect("it starts");
+    let _witness = third.start_witness().expect("replica should start");
     let client = Client::<Journal>::new([members[2].1.as_str()]);
-    let counted = outcome(client.propose("x".into())).expect("another one does it");
+    let counted = outcome(client.propose("x".into())).expect("a full replica should serve the proposal");
     assert_eq!(counted, 1);
 }
 

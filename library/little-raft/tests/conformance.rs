@@ -1,4 +1,4 @@
-//! The checks of state machines in `little_raft::testing`.
+//! Tests for the state machine checks in `little_raft::testing`.
 #![allow(missing_docs)]
 
 use std::collections::{BTreeMap, HashMap};
@@ -19,7 +19,7 @@ macro_rules! state_machine {
 }
 
 fn assert_broken(checked: Result<(), Broken>, promise: &str, found: &str) {
-    let error = checked.expect_err("the check passed");
+    let error = checked.expect_err("the check should fail");
     assert!(
         error.promise.contains(promise) && error.found.contains(found),
         "{error}"

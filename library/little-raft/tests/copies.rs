@@ -1,4 +1,5 @@
-//! Replicas that run on copies of data directories. Nobody should do that, but it must not go unnoticed, or stop the group.
+//! Replicas that run on a copy of a data directory. This is unsupported, but it must be detected
+//! and must not stop the cluster.
 #![allow(missing_docs)]
 
 mod common;
@@ -16,18 +17,19 @@ fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("there is room");
-    for entry in fs::read_dir(from).expect("it is a directory") {
-        let entry = entry.expect("it can be read");
+    fs::create_dir_all(to).expect("temp dir should be writable");
+    for entry in fs::read_dir(from).expect("directory should be readable") {
+        let entry = entry.expect("directory should be readable");
         let (from, to) = (entry.path(), to.join(entry.file_name()));
         match from.is_dir() {
             true => copy(&from, &to),
-            false => drop(fs::copy(&from, &to).expect("there is room")),
+            false => drop(fs::copy(&from, &to).expect("temp dir should be writable")),
         }
     }
 }
 
-/// A leader with two followers. The directory `copy` is that of the first follower, from before its newest start.
+/// A leader with two followers. The directory `copy` is a copy of the first follower's directory
+/// from before its latest start.
 struct Three {
     leader: Replica<Journal>,
     follower: Replica<Journal>,
@@ -43,18 +45,18 @@ impl Three {
         let three = &members[..3];
         let start = |id: u64| {
             let started = builder(id, three, &dir.0.join(id.to_string()));
-            started.start(Journal::default).expect("it starts")
+            started.start(Journal::default).expect("replica should start")
         };
         let mut group: Vec<_> = (1..=3).map(start).collect();
-        outcome(group[0].propose("a".into())).expect("it is applied");
+        outcome(group[0].propose("a".into())).expect("proposal should succeed");
         let leader = until("a leader", || group[0].status().leader);
         let at = group.iter().position(|replica| replica.id() == leader);
-        let leader = group.remove(at.expect("it is one of them"));
+        let leader = group.remove(at.expect("leader should be a member"));
         let id = group[0].id().0;
         stop([group.remove(0)]);
         copy(&dir.0.join(id.to_string()), &dir.0.join("copy"));
         let follower = start(id);
-        outcome(follower.propose("b".into())).expect("it is applied");
+        outcome(follower.propose("b".into())).expect("proposal should succeed");
         Self {
             leader,
             follower,
@@ -65,7 +67,7 @@ impl Three {
         }
     }
 
-    /// Returns a replica on the copy.
+    /// Returns a builder for a replica that uses the copy.
     fn copy(&self) -> Builder<Journal> {
         let id = self.follower.id().0;
         builder(id, &self.members[..3], &self.dir.0.join("copy"))
@@ -78,28 +80,28 @@ fn p69_a_member_that_goes_back_to_a_copy_catches_up() {
     let term = three.leader.status().term;
     let copy = three.copy();
     stop([three.follower]);
-    let restored = copy.start(Journal::default).expect("it starts");
-    outcome(three.leader.propose("c".into())).expect("it is applied");
+    let restored = copy.start(Journal::default).expect("replica should start");
+    outcome(three.leader.propose("c".into())).expect("proposal should succeed");
     let commands = outcome(restored.read(|journal| journal.commands.clone()));
-    assert_eq!(commands.expect("it is read"), ["a", "b", "c"]);
-    assert_eq!(three.leader.status().term, term, "the same leader helped");
+    assert_eq!(commands.expect("read should succeed"), ["a", "b", "c"]);
+    assert_eq!(three.leader.status().term, term, "the leader should not change");
 }
 
 #[test]
 fn p69_a_copy_beside_the_original_silences_nobody() {
     let three = Three::new("beside");
-    // Without this one, the leader needs the original.
+    // Without this follower, the leader needs the original for a quorum.
     stop([three.other.clone()]);
-    // The others don't know this address.
+    // The other replicas do not know this address.
     let address = &three.members[3].1;
     let start = || three.copy().listen(address).start(Journal::default);
     for _ in 0..4 {
-        // Each start has a higher number than the one before, and in the end a higher one than the original.
-        let copy = start().expect("it starts");
-        until("it asks for votes", || {
+        // Each start increases the incarnation number, which eventually exceeds the original's.
+        let copy = start().expect("replica should start");
+        until("the copy starts campaigning", || {
             (copy.status().state != State::Follower).then_some(())
         });
-        outcome(three.leader.propose("c".into())).expect("it is applied");
+        outcome(three.leader.propose("c".into())).expect("proposal should succeed");
         stop([copy]);
     }
 }

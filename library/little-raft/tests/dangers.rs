@@ -1,4 +1,4 @@
-//! Tests for the dangers of a replica's threads.
+//! Panics, blocking calls, reentrancy and overload on a replica's threads.
 #![allow(missing_docs)]
 
 mod common;
@@ -38,7 +38,7 @@ fn a_slow_command_costs_no_election() {
     let slow = group.at(leader).propose("slow".into());
     let committed = group.at(leader).status().committed;
     let behind = group.at(leader).propose("behind".into());
-    until("it is committed though not applied", || {
+    until("an entry is committed but not applied", || {
         let status = group.at(leader).status();
         (status.committed > committed).then_some(())
     });
@@ -49,7 +49,7 @@ fn a_slow_command_costs_no_election() {
     }
 }
 
-/// Such a read would wait for itself forever.
+/// Such a read would deadlock.
 #[test]
 fn who_waits_for_a_replica_in_a_read_is_told_so() {
     let group = Group::new(1);
@@ -57,7 +57,7 @@ fn who_waits_for_a_replica_in_a_read_is_told_so() {
     let replica = group.at(1).clone();
     let waits = move |_: &Journal| replica.propose("never".into()).wait().is_ok();
     assert_eq!(outcome(group.at(1).read(waits)), Err(ReadError::Panicked));
-    assert!(outcome(group.at(1).propose("and it goes on".into())).is_ok());
+    assert!(outcome(group.at(1).propose("after".into())).is_ok());
 }
 
 #[test]
@@ -76,9 +76,9 @@ fn a_panicking_command_stops_the_replica_and_ends_every_wait() {
         outcome(pending),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    let reason = until("it stops", || group.at(1).status().stopped);
+    let reason = until("the replica stops", || group.at(1).status().stopped);
     let (index, term) = (status.applied + 1, status.term);
-    let text = format!("told to (the state machine was at {index}@{term})");
+    let text = format!("injected panic (last applied entry: {index}@{term})");
     assert_eq!(reason, StopReason::Panic(text.into()));
     assert_eq!(
         outcome(group.at(1).propose("late".into())),
@@ -104,7 +104,7 @@ fn a_proposal_from_inside_a_read_is_queued_and_answered() {
     let group = Group::new(1);
     let replica = group.at(1).clone();
     let pending =
-        outcome(group.at(1).read(move |_| replica.propose("inner".into()))).expect("it is read");
+        outcome(group.at(1).read(move |_| replica.propose("inner".into()))).expect("read should succeed");
     assert_eq!(outcome(pending), Ok(1));
 }
 
@@ -113,8 +113,8 @@ fn a_replica_can_be_stopped_from_inside() {
     let group = Group::new(1);
     let replica = group.at(1).clone();
     let stopping = outcome(group.at(1).read(move |_| replica.stop()));
-    assert_eq!(outcome(stopping.expect("it is read")), Ok(()));
-    let reason = until("it stops", || group.at(1).status().stopped);
+    assert_eq!(outcome(stopping.expect("read should succeed")), Ok(()));
+    let reason = until("the replica stops", || group.at(1).status().stopped);
     assert_eq!(reason, StopReason::Requested);
     assert_eq!(outcome(group.at(1).stop()), Ok(()), "again");
 }
@@ -144,23 +144,23 @@ fn reads_are_refused_beyond_the_bound<T>(
         .storage(MemoryStorage::new())
         .cluster(group.hub.link(1))
         .start(common::prepared(machine))
-        .expect("it starts");
+        .expect("replica should start");
     stuck.store(true, Ordering::SeqCst);
     let holds_up = replica.propose("stuck".into());
-    until("it is stuck", || {
+    until("the state machine is blocked", || {
         is_stuck.load(Ordering::SeqCst).then_some(())
     });
 
     let mut reads = Vec::new();
     let refused = loop {
         reads.extend((0..1_000).map(|_| read(&replica)));
-        // The refusal of this proposal shows that the reads before it have been handled.
+        // The rejection of this proposal shows that the preceding reads have been processed.
         let impossible = ProposeOptions::new().in_term(u64::MAX);
-        outcome(replica.propose_with("".into(), impossible)).expect_err("there is no such term");
+        outcome(replica.propose_with("".into(), impossible)).expect_err("a proposal for another term should fail");
         if reads.last().is_some_and(Pending::is_ready) {
-            break reads.pop().expect("it is the last");
+            break reads.pop().expect("list should not be empty");
         }
-        assert!(reads.len() < 200_000, "there is no bound");
+        assert!(reads.len() < 200_000, "the read queue is unbounded");
     };
     assert!(matches!(outcome(refused), Err(ReadError::Busy)));
 
@@ -168,32 +168,32 @@ fn reads_are_refused_beyond_the_bound<T>(
     assert_eq!(outcome(holds_up), Ok(1));
     reads.retain(|read| !read.is_ready());
     for read in reads {
-        outcome(read).map(drop).expect("it is served late");
+        outcome(read).map(drop).expect("queued read should eventually succeed");
     }
 }
 
-/// No client waits for the entries that a follower applies. The core must still learn that they are applied, or it
-/// hands over no more.
+/// No client waits for the entries that a follower applies. The core must still be notified that
+/// they are applied, or it stops releasing entries.
 #[test]
 fn stale_reads_without_end_keep_no_follower_from_applying() {
     let group = Group::new(3);
     let leader = group.at(group.leader());
     let mut replicas = group.running();
     let follower = replicas.find(|replica| replica.id() != leader.id());
-    let follower = follower.expect("two of them");
+    let follower = follower.expect("a follower should exist");
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         for _ in 0..3 {
             scope.spawn(|| {
                 while !is_over.load(Ordering::SeqCst) {
                     let slow = |_: &Journal| thread::sleep(Duration::from_millis(2));
-                    outcome(follower.read_stale(slow)).expect("it is served");
+                    outcome(follower.read_stale(slow)).expect("read should succeed");
                 }
             });
         }
         let begun = Instant::now();
         for _ in 0..50 {
-            outcome(leader.propose("on".into())).expect("it leads");
+            outcome(leader.propose("on".into())).expect("proposal should succeed");
             thread::sleep(Duration::from_millis(1));
         }
         let last = leader.status().applied;
@@ -233,7 +233,7 @@ fn a_leader_that_can_commit_nothing_takes_only_so_much() {
         ..timing()
     };
     let set = group.at(leader).set_timing(patient);
-    outcome(set).expect("the two fit together");
+    outcome(set).expect("timing should be valid");
     group.hub.isolate(leader);
     let _taken = group.at(leader).propose(vec![b'x'; bytes_max].into());
     let refused = outcome(group.at(leader).propose("one more".into()));
@@ -246,7 +246,7 @@ fn stopping_ends_what_waits_as_far_as_is_known() {
     let leader = group.leader();
     group.hub.isolate(leader);
     let in_the_log = group.at(leader).propose("in the log".into());
-    until("it steps down", || {
+    until("the leader steps down", || {
         group.at(leader).status().leader.is_none().then_some(())
     });
     let parked = group.at(leader).propose("parked".into());
@@ -275,7 +275,7 @@ fn p54_what_another_leader_replaced_is_proposed_again() {
     group.hub.heal();
     assert_eq!(outcome(lost), Ok(2));
     let commands = outcome(group.at(old).read(|journal| journal.commands.clone()));
-    assert_eq!(commands.expect("it is read"), ["kept", "lost"]);
+    assert_eq!(commands.expect("read should succeed"), ["kept", "lost"]);
 }
 
 /// A follower had stored the entry, but its reply was lost.
@@ -283,21 +283,21 @@ fn p54_what_another_leader_replaced_is_proposed_again() {
 fn p54_what_another_leader_committed_is_answered() {
     let group = Group::new(3);
     let old = group.leader();
-    // The leader must stay until a follower has the next entry.
+    // The leader must remain in office until a follower has the next entry.
     let patient = Timing {
         election: Duration::from_secs(2),
         ..timing()
     };
-    outcome(group.at(old).set_timing(patient)).expect("they work together");
+    outcome(group.at(old).set_timing(patient)).expect("timing should be valid");
     let old = group.leader();
-    // Now the leader knows where the log of one follower matches.
+    // After this proposal, the leader has a match index for at least one follower.
     assert_eq!(outcome(group.at(old).propose("first".into())), Ok(1));
     let others = (1..=3).filter(|id| *id != old);
     others.for_each(|id| group.hub.cut(id, old));
     let before = group.at(old).status().last;
     let options = little_raft::request::ProposeOptions::new().within(Duration::MAX);
     let kept = group.at(old).propose_with("kept".into(), options);
-    until("a follower has it", || {
+    until("a follower has the entry", || {
         let lasts = group.running().map(|replica| replica.status().last);
         (lasts.filter(|last| *last > before).count() >= 2).then_some(())
     });
@@ -348,13 +348,13 @@ fn forwarded_proposals_end_once_each_with_their_own_response() {
                     .map(|i| replica.propose(format!("{id} {i}").into()))
                     .collect();
                 let ended = pendings.into_iter().map(outcome);
-                ended.map(|answer| answer.expect("it is applied")).collect()
+                ended.map(|answer| answer.expect("proposal should succeed")).collect()
             })
         })
         .collect();
     let mut answers: Vec<usize> = threads
         .into_iter()
-        .flat_map(|thread| thread.join().expect("no panic"))
+        .flat_map(|thread| thread.join().expect("thread should not panic"))
         .collect();
     answers.sort_unstable();
     assert_eq!(answers, (1..=3000).collect::<Vec<_>>());
@@ -366,7 +366,7 @@ fn p60_a_full_disk_refuses_proposals_and_recovers() {
     let group = Group::new(1);
     assert_eq!(outcome(group.at(1).propose("1".into())), Ok(1));
     group.storages[0].set_full(true);
-    outcome(group.at(1).propose("2".into())).expect("the reserve takes it");
+    outcome(group.at(1).propose("2".into())).expect("the entry should fit in the reserved space");
     assert_eq!(
         outcome(group.at(1).propose("3".into())),
         Err(ProposeError::DiskFull)
@@ -376,7 +376,7 @@ fn p60_a_full_disk_refuses_proposals_and_recovers() {
         Ok(2)
     );
     group.storages[0].set_full(false);
-    until("there is room again", || {
+    until("proposals succeed again", || {
         outcome(group.at(1).propose("4".into())).ok()
     });
 }
@@ -390,7 +390,7 @@ fn a_failed_log_stops_the_replica_with_its_reason() {
         outcome(group.at(1).propose("2".into())),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    let reason = until("it stops", || group.at(1).status().stopped);
+    let reason = until("the replica stops", || group.at(1).status().stopped);
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
     assert!(reason.is_failure());
 }
@@ -405,12 +405,12 @@ fn a_failed_append_of_the_logs_thread_ends_the_replica() {
         .storage(storage.clone())
         .cluster(group.hub.link(1))
         .start(Journal::default)
-        .expect("it starts");
+        .expect("replica should start");
     assert_eq!(outcome(replica.propose("1".into())), Ok(1));
     storage.fail();
     let lost = outcome(replica.propose("2".into()));
     assert_eq!(lost, Err(ProposeError::Unknown(UnknownCause::Stopped)));
-    let reason = until("it stops", || replica.status().stopped);
+    let reason = until("the replica stops", || replica.status().stopped);
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
 }
 
@@ -427,7 +427,7 @@ fn a_blocked_reader_of_the_answer_delays_nobody() {
     assert_eq!(outcome(pending), Ok(2));
 }
 
-/// A transport that calls the replica from inside `send`. The call would never return if a lock were held there.
+/// A transport that calls the replica from inside `send`, which would deadlock if a lock were held.
 struct Reentrant {
     inbox: Option<Inbox>,
     replica: Arc<Mutex<Option<Replica<Journal>>>>,
@@ -441,10 +441,10 @@ impl Cluster for Reentrant {
     }
 
     fn send(&self, to: ReplicaId, message: Box<Message>) {
-        let inbox = self.inbox.as_ref().expect("it was started");
+        let inbox = self.inbox.as_ref().expect("transport should be started");
         inbox.unreachable(to);
         inbox.deliver(message);
-        let replica = self.replica.lock().expect("no panic").clone();
+        let replica = self.replica.lock().expect("lock should not be poisoned").clone();
         if let Some(replica) = replica {
             drop(replica.propose("from inside".into()));
             drop(replica.read(|_| ()));
@@ -473,15 +473,15 @@ fn no_lock_is_held_while_sending() {
         .storage(MemoryStorage::new())
         .cluster(cluster)
         .start(Journal::default)
-        .expect("it starts");
-    *shared.lock().expect("no panic") = Some(replica.clone());
-    // The replica campaigns forever, since no other replica answers.
+        .expect("replica should start");
+    *shared.lock().expect("lock should not be poisoned") = Some(replica.clone());
+    // The replica campaigns forever, because no other replica responds.
     for _ in 0..10 {
         calls
             .recv_timeout(common::BOUND)
-            .expect("a send came back from inside");
+            .expect("reentrant send should return");
     }
-    *shared.lock().expect("no panic") = None;
+    *shared.lock().expect("lock should not be poisoned") = None;
     assert_eq!(outcome(replica.stop()), Ok(()));
 }
 
@@ -494,12 +494,12 @@ struct Panicking {
 
 impl Cluster for Panicking {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        *self.inbox.lock().expect("no panic") = Some(inbox);
+        *self.inbox.lock().expect("lock should not be poisoned") = Some(inbox);
         Ok(())
     }
 
     fn send(&self, _: ReplicaId, message: Box<Message>) {
-        assert!(!self.armed.load(Ordering::SeqCst), "told to");
+        assert!(!self.armed.load(Ordering::SeqCst), "injected panic");
         let _ = self.sent.send(message);
     }
 
@@ -524,31 +524,31 @@ fn a_panic_while_sending_stops_the_replica_and_reaches_no_caller() {
         .storage(MemoryStorage::new())
         .cluster(cluster)
         .start(Journal::default)
-        .expect("it starts");
+        .expect("replica should start");
     let parked = replica.propose("waits for a leader".into());
-    // The replica sends a pre-vote request to replica 2. The test sends it back as a request of replica 2, so the
-    // replica must answer.
-    let mut asked = messages.recv_timeout(common::BOUND).expect("it campaigns");
+    // The replica sends a pre-vote request to replica 2. The test reflects it as a request from
+    // replica 2, so the replica must respond.
+    let mut asked = messages.recv_timeout(common::BOUND).expect("replica should campaign");
     (asked.from, asked.to) = (ReplicaId(2), ReplicaId(1));
     (asked.from_directory_id, asked.to_directory_id) = (2, None);
     armed.store(true, Ordering::SeqCst);
     let inbox = inbox
         .lock()
-        .expect("no panic")
+        .expect("lock should not be poisoned")
         .take()
-        .expect("it was started");
+        .expect("transport should be started");
     inbox.deliver(asked);
-    let reason = until("it stops", || replica.status().stopped);
-    assert_eq!(reason, StopReason::Panic("told to".into()));
+    let reason = until("the replica stops", || replica.status().stopped);
+    assert_eq!(reason, StopReason::Panic("injected panic".into()));
     assert_eq!(outcome(parked), Err(ProposeError::Stopped));
     let late = outcome(replica.propose("late".into()));
     assert_eq!(late, Err(ProposeError::Stopped));
-    // Other replicas of the process are not affected.
+    // Other replicas in the process are unaffected.
     let group = Group::new(1);
     assert_eq!(outcome(group.at(1).propose("on".into())), Ok(1));
 }
 
-/// A transport that records the number of every outgoing append, by receiver.
+/// A transport that records the sequence number of every outgoing append, by recipient.
 struct Recording {
     link: Box<dyn Cluster>,
     numbers: Arc<Mutex<BTreeMap<ReplicaId, Vec<u64>>>>,
@@ -561,7 +561,7 @@ impl Cluster for Recording {
 
     fn send(&self, to: ReplicaId, message: Box<Message>) {
         if let Body::AppendEntries(append) = &message.body {
-            let mut numbers = self.numbers.lock().expect("no panic");
+            let mut numbers = self.numbers.lock().expect("lock should not be poisoned");
             numbers.entry(to).or_default().push(append.stamp.number);
         }
         self.link.send(to, message);
@@ -594,13 +594,13 @@ fn messages_leave_in_the_order_of_the_algorithm() {
                 for _ in 0..200 {
                     let replica = group.at(leader);
                     let (proposed, read) = (replica.propose("x".into()), replica.read(|_| ()));
-                    outcome(proposed).expect("it is applied");
-                    outcome(read).expect("it is read");
+                    outcome(proposed).expect("proposal should succeed");
+                    outcome(read).expect("read should succeed");
                 }
             });
         }
     });
-    let numbers = all[leader as usize - 1].lock().expect("no panic").clone();
+    let numbers = all[leader as usize - 1].lock().expect("lock should not be poisoned").clone();
     assert_eq!(numbers.len(), 2);
     for (peer, numbers) in numbers {
         assert!(numbers.len() > 200, "{peer}: only {}", numbers.len());
@@ -624,7 +624,7 @@ fn a_stuck_machine_blocks_neither_status_nor_other_replicas() {
     }
     let (leader, follower) = (group.leader(), group.follower());
     let stuck = &switches[follower as usize - 1];
-    // The leader's own entries come first. They are not applied by the state machine.
+    // Wait for the leader's internal entries first, which do not reach the state machine.
     until("the data directories are bound", || {
         let status = group.at(follower).status();
         let bound = status.members.iter().all(|member| member.directory_id.is_some());
@@ -635,14 +635,14 @@ fn a_stuck_machine_blocks_neither_status_nor_other_replicas() {
         let leader = group.at(leader).clone();
         move || outcome(leader.propose("stuck".into()))
     });
-    until("it is stuck", || {
+    until("the state machine is blocked", || {
         let is_stuck = &signs[follower as usize - 1];
         is_stuck.load(Ordering::SeqCst).then_some(())
     });
     let begun = Instant::now();
     let term = group.at(leader).status().term;
     while begun.elapsed() < Duration::from_millis(600) {
-        outcome(group.at(leader).propose("on".into())).expect("a majority applies");
+        outcome(group.at(leader).propose("on".into())).expect("a majority should be up");
     }
     let status = group.at(follower).status();
     assert_eq!(
@@ -650,10 +650,10 @@ fn a_stuck_machine_blocks_neither_status_nor_other_replicas() {
         (term, Some(ReplicaId(leader)))
     );
     let last = group.at(leader).status().committed;
-    assert!(status.applied < last, "it is stuck");
+    assert!(status.applied < last, "the follower should be blocked");
     stuck.store(false, Ordering::SeqCst);
-    assert_eq!(held_up.join().expect("it ends"), Ok(1));
-    until("it catches up", || {
+    assert_eq!(held_up.join().expect("thread should not panic"), Ok(1));
+    until("the follower catches up", || {
         (group.at(follower).status().applied >= last).then_some(())
     });
 }

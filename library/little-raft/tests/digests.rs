@@ -1,4 +1,4 @@
-//! Replicas compare digests of their state machines. One that differs from a majority stops (pitfall 58).
+//! Digest comparison. A replica whose state diverges from that of a majority stops.
 #![allow(missing_docs)]
 
 mod common;
@@ -19,7 +19,7 @@ use little_raft::storage::{
 };
 use little_raft::{Context, Replica};
 
-/// A state machine that adds up the lengths of commands, in memory that a test can damage.
+/// A state machine that sums the lengths of its commands, in memory that a test can corrupt.
 struct Sum(Arc<AtomicU64>);
 
 impl RawStateMachine for Sum {
@@ -54,12 +54,12 @@ impl RawStateMachine for Sum {
 struct Group {
     replicas: Vec<Replica<Sum>>,
     states: Vec<Arc<AtomicU64>>,
-    /// How often a leader has told another replica to take over.
+    /// The number of leadership transfers.
     transfers: Arc<AtomicU64>,
     _bound: Bound,
 }
 
-/// The time between two comparisons.
+/// The interval between two comparisons.
 const INTERVAL: Duration = Duration::from_millis(50);
 
 impl Group {
@@ -91,7 +91,7 @@ impl Group {
                 .options(|options| options.digest_interval = interval);
             builder
                 .start(common::prepared(Sum(state.clone())))
-                .expect("it starts")
+                .expect("replica should start")
         });
         Self {
             replicas: replicas.collect(),
@@ -109,16 +109,16 @@ impl Group {
         })
     }
 
-    /// Adds an empty command, because unchanged states are not compared again.
+    /// Proposes an empty command, because unchanged states are not compared again.
     fn write_nothing(&self, at: usize) {
-        outcome(self.replicas[at].propose("".into())).expect("a majority runs");
+        outcome(self.replicas[at].propose("".into())).expect("a majority should be up");
     }
 
     fn flip_a_bit(&self, at: usize) {
         self.states[at].fetch_xor(1 << 40, Ordering::SeqCst);
     }
 
-    /// Waits for the next comparison of this replica's state. Returns the index up to which the states are equal.
+    /// Waits for this replica's next matching digest, and returns its index.
     fn compare(&self, at: usize) -> u64 {
         let replica = &self.replicas[at];
         let before = replica.status().last_matching_digest;
@@ -144,21 +144,21 @@ fn a_flipped_bit_ends_its_replica(is_the_leaders: bool) {
     };
     group.flip_a_bit(damaged);
     group.write_nothing((damaged + 1) % 3);
-    let reason = until("it is found", || group.replicas[damaged].status().stopped);
+    let reason = until("the divergence is detected", || group.replicas[damaged].status().stopped);
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(
         reason
             .to_string()
-            .contains("not the same as that of a majority")
+            .contains("diverged from the majority")
     );
-    // A leader hands over before it stops, unless an election has come in between.
+    // A leader transfers leadership before it stops, unless an election has intervened.
     if is_the_leaders && group.replicas[damaged].status().term == term {
         let has_handed_over = || group.transfers.load(Ordering::SeqCst) > 0;
         until("a successor", || has_handed_over().then_some(()));
     }
-    // The other replicas are undamaged and continue.
+    // The other replicas are intact and continue.
     let other = (damaged + 1) % 3;
-    until("another leader, if it was the leader's", || {
+    until("an intact replica is the leader", || {
         let leader = group.replicas[other].status().leader?;
         (leader != group.replicas[damaged].status().id).then_some(())
     });
@@ -176,22 +176,22 @@ fn p58_a_flipped_bit_ends_the_leader_that_has_it() {
     a_flipped_bit_ends_its_replica(true);
 }
 
-/// Members may have been restored from copies of different moments while there was no leader.
+/// Members may have been restored from different backups while there was no leader.
 #[test]
 fn p58_a_new_leader_compares_at_once() {
     let group = Group::with(3, Duration::from_secs(3600), |storage| storage);
     let leader = group.leader();
-    outcome(group.replicas[leader].propose("three".into())).expect("a majority runs");
+    outcome(group.replicas[leader].propose("three".into())).expect("a majority should be up");
     let (damaged, next) = ((leader + 1) % 3, (leader + 2) % 3);
     group.flip_a_bit(damaged);
     let next = Some(group.replicas[next].status().id);
-    outcome(group.replicas[leader].transfer_leadership(next)).expect("it leads");
-    let reason = until("it is found", || group.replicas[damaged].status().stopped);
+    outcome(group.replicas[leader].transfer_leadership(next)).expect("transfer should succeed");
+    let reason = until("the divergence is detected", || group.replicas[damaged].status().stopped);
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
 }
 
-/// With two replicas there is no majority to decide which one is right. Both continue, but neither reports equal
-/// states.
+/// With two replicas, there is no majority to decide which one is correct. Both continue, but
+/// neither reports a matching digest.
 #[test]
 fn p58_two_that_differ_have_no_matching_digest() {
     let group = Group::new(2);
@@ -202,12 +202,12 @@ fn p58_two_that_differ_have_no_matching_digest() {
     let compare_some = || {
         let last = replica.status().last;
         group.write_nothing(leader);
-        // That command, and two comparisons of two replicas.
-        until("digests are taken and said", || {
+        // Wait for that command and for two comparisons between two replicas.
+        until("the digests are compared", || {
             (replica.status().applied >= last + 7).then_some(())
         });
     };
-    // One comparison may have been in progress already.
+    // One comparison may already have been in progress.
     compare_some();
     let matching = replica.status().last_matching_digest;
     compare_some();
@@ -215,7 +215,7 @@ fn p58_two_that_differ_have_no_matching_digest() {
     assert_eq!(replica.status().stopped, None);
 }
 
-/// Storage that counts how often it was written to.
+/// A storage that counts its writes.
 struct Counted {
     storage: MemoryStorage,
     writes: Arc<AtomicU64>,
@@ -248,7 +248,7 @@ fn an_idle_group_writes_nothing() {
         writes: writes.clone(),
     });
     let leader = group.leader();
-    outcome(group.replicas[leader].propose("three".into())).expect("a majority runs");
+    outcome(group.replicas[leader].propose("three".into())).expect("a majority should be up");
     let entries_and_writes = || {
         let entries = group.replicas.iter().map(|replica| replica.status().last);
         (entries.max(), writes.load(Ordering::SeqCst))
@@ -264,7 +264,7 @@ fn an_idle_group_writes_nothing() {
     for replica in &group.replicas {
         assert!(
             replica.status().last_matching_digest > 0,
-            "the last state was compared"
+            "the final state should have been compared"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Groups on real disks and sockets.
+//! Clusters on real disks and sockets.
 #![allow(missing_docs)]
 
 mod common;
@@ -23,11 +23,11 @@ fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
 fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     builder(id, members, dir)
         .start(Journal::default)
-        .expect("it starts")
+        .expect("replica should start")
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("it is read")
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_snapshot_and_the_log_after_it_bring_everything_back() {
         builder(1, &members, &dir.0)
             .options(|options| options.snapshot_entries = 20)
             .start(Journal::default)
-            .expect("it starts")
+            .expect("replica should start")
     };
     let replica = start();
     for i in 0..110 {
@@ -81,8 +81,8 @@ fn a_snapshot_and_the_log_after_it_bring_everything_back() {
 
 /// Returns the snapshots of replica 1 in `dir`, oldest first. Their names are their positions.
 fn snapshots(dir: &Path) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(dir.join("1/snapshots")).expect("it is a directory");
-    let files = files.map(|file| file.expect("it can be read").path());
+    let files = std::fs::read_dir(dir.join("1/snapshots")).expect("directory should be readable");
+    let files = files.map(|file| file.expect("directory should be readable").path());
     let mut files: Vec<PathBuf> = files
         .filter(|file| file.extension() == Some("snapshot".as_ref()))
         .collect();
@@ -91,10 +91,10 @@ fn snapshots(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn flip_a_byte(path: &Path) {
-    let mut bytes = std::fs::read(path).expect("it is there");
+    let mut bytes = std::fs::read(path).expect("file should be readable");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    std::fs::write(path, bytes).expect("it can be written");
+    std::fs::write(path, bytes).expect("file should be writable");
 }
 
 #[test]
@@ -107,9 +107,9 @@ fn a_damaged_snapshot_is_passed_over_and_without_any_the_replica_refuses_to_star
             .options(|options| options.snapshot_entries = 20)
             .start(Journal::default)
     };
-    let replica = start().expect("it starts");
+    let replica = start().expect("replica should start");
     let mut count = 0;
-    // With the third snapshot, the log was compacted up to an earlier one.
+    // After the third snapshot, the log has been compacted up to an earlier one.
     until("three snapshots", || {
         count += 1;
         assert_eq!(
@@ -123,9 +123,9 @@ fn a_damaged_snapshot_is_passed_over_and_without_any_the_replica_refuses_to_star
     stop([replica]);
     let expected: Vec<String> = (1..=count).map(|number| number.to_string()).collect();
 
-    let newest = snapshots(&dir.0).pop().expect("there are two");
+    let newest = snapshots(&dir.0).pop().expect("a snapshot should exist");
     flip_a_byte(&newest);
-    let replica = start().expect("the older one and the log serve");
+    let replica = start().expect("the older snapshot and the log should suffice");
     assert_eq!(commands(&replica), expected);
     stop([replica]);
 
@@ -133,39 +133,41 @@ fn a_damaged_snapshot_is_passed_over_and_without_any_the_replica_refuses_to_star
     all.iter().for_each(|path| flip_a_byte(path));
     let before: Vec<Vec<u8>> = all
         .iter()
-        .map(|path| std::fs::read(path).expect("it is there"))
+        .map(|path| std::fs::read(path).expect("file should be readable"))
         .collect();
     for _ in 0..2 {
-        let error = start().expect_err("no snapshot is whole");
+        let error = start().expect_err("start should fail without an intact snapshot");
         assert!(matches!(error, StartError::Damaged(_)), "{error}");
         let text = error.to_string();
-        assert!(text.contains("a snapshot is missing or damaged"), "{text}");
+        assert!(text.contains("a snapshot is missing or corrupt"), "{text}");
         let named = all
             .iter()
             .any(|path| text.contains(path.to_str().expect("ASCII")));
-        assert!(named, "which file is damaged? {text}");
-        assert!(text.contains("and add it anew"), "{text}");
+        assert!(named, "the error does not name the corrupt file: {text}");
+        assert!(text.contains("add it as a new member"), "{text}");
     }
     for (path, before) in all.iter().zip(before) {
-        let now = std::fs::read(path).expect("nothing is thrown away");
+        let now = std::fs::read(path).expect("corrupt snapshot should be kept");
         assert!(now == before, "{} was changed", path.display());
         flip_a_byte(path);
     }
-    let replica = start().expect("it is whole again");
+    let replica = start().expect("replica should start with intact snapshots");
     assert_eq!(commands(&replica), expected);
     stop([replica]);
 
-    // The snapshot at the start of the log may be deleted already. Then the error names the other snapshots.
+    // The snapshot at the start of the log may already be deleted. The error then names the other
+    // snapshots.
     let mut all = snapshots(&dir.0);
-    let newest = all.pop().expect("there is one");
+    let newest = all.pop().expect("a snapshot should exist");
     all.iter()
-        .for_each(|path| std::fs::remove_file(path).expect("it is there"));
+        .for_each(|path| std::fs::remove_file(path).expect("file should be removable"));
     flip_a_byte(&newest);
-    let text = start().expect_err("no snapshot is whole").to_string();
+    let text = start().expect_err("start should fail without an intact snapshot").to_string();
     assert!(text.contains(newest.to_str().expect("ASCII")), "{text}");
 }
 
-/// A replica discards a log that contradicts its snapshot. So a snapshot of another group would replace all its data.
+/// A replica discards a log that contradicts its snapshot, so a snapshot from another cluster would
+/// replace all its data.
 #[test]
 fn a_snapshot_of_another_group_is_refused_and_nothing_is_lost() {
     let _bound = Bound::new();
@@ -175,31 +177,31 @@ fn a_snapshot_of_another_group_is_refused_and_nothing_is_lost() {
         builder.start(Journal::default)
     };
     let (ours, theirs) = (members(1), members(1));
-    let replica = start(&dirs[0], &ours).expect("it starts");
+    let replica = start(&dirs[0], &ours).expect("replica should start");
     let acknowledged: Vec<String> = (0..15).map(|number| format!("a {number}")).collect();
     for command in &acknowledged {
-        outcome(replica.propose(command.clone().into())).expect("it is acknowledged");
+        outcome(replica.propose(command.clone().into())).expect("proposal should succeed");
     }
     stop([replica]);
-    let replica = start(&dirs[1], &theirs).expect("it starts");
+    let replica = start(&dirs[1], &theirs).expect("replica should start");
     for number in 0..50 {
-        outcome(replica.propose(format!("b {number}").into())).expect("it is acknowledged");
+        outcome(replica.propose(format!("b {number}").into())).expect("proposal should succeed");
     }
     stop([replica]);
 
-    let foreign = snapshots(&dirs[1].0).pop().expect("there were enough");
-    let name = foreign.file_name().expect("it is a file");
+    let foreign = snapshots(&dirs[1].0).pop().expect("a snapshot should exist");
+    let name = foreign.file_name().expect("path should have a file name");
     let misplaced = dirs[0].0.join("1/snapshots").join(name);
-    std::fs::copy(&foreign, &misplaced).expect("it is there");
-    let refused = start(&dirs[0], &ours).map(drop).expect_err("it is refused");
-    let looked_at = inspect_group(dirs[0].0.join("1")).expect_err("so is this");
+    std::fs::copy(&foreign, &misplaced).expect("copy should succeed");
+    let refused = start(&dirs[0], &ours).map(drop).expect_err("start should fail");
+    let looked_at = inspect_group(dirs[0].0.join("1")).expect_err("inspection should fail");
     for said in [refused.to_string(), looked_at.to_string()] {
         let file = misplaced.to_str().expect("ASCII");
         assert!(said.contains(&format!("{file} belongs to data directory ")));
-        assert!(said.contains("take it out of there"), "{said}");
+        assert!(said.contains("move it out of this directory"), "{said}");
     }
-    std::fs::remove_file(&misplaced).expect("it is still there");
-    let replica = start(&dirs[0], &ours).expect("it starts");
+    std::fs::remove_file(&misplaced).expect("file should be removable");
+    let replica = start(&dirs[0], &ours).expect("replica should start");
     assert_eq!(commands(&replica), acknowledged);
 }
 
@@ -209,23 +211,23 @@ fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
     let dir = Dir::new("panic");
     let members = members(1);
     let replica = start(1, &members, &dir.0);
-    // The binding is an entry of its own, which would otherwise come between the commands.
-    until("its directory is bound", || {
+    // Binding the directory adds an entry, which would otherwise land between the commands.
+    until("the data directory is bound", || {
         replica.status().members[0].directory_id.map(drop)
     });
     assert_eq!(outcome(replica.propose("one".into())), Ok(1));
     assert_eq!(outcome(replica.propose("two".into())), Ok(2));
     let panics = outcome(replica.propose("panic".into()));
     assert_eq!(panics, Err(ProposeError::Unknown(UnknownCause::Stopped)));
-    let reason = until("it stops", || replica.status().stopped);
+    let reason = until("the replica stops", || replica.status().stopped);
     assert!(reason.is_failure());
     let checksum = crc32c::crc32c(b"panic");
-    let text = format!("its state machine panicked at entry 5@1:{checksum:08x}: told to");
+    let text = format!("the state machine panicked at entry 5@1:{checksum:08x}: injected panic");
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     // The command is in the log, so the same state machine panics again.
     let replica = start(1, &members, &dir.0);
-    let reason = until("it stops again", || replica.status().stopped);
+    let reason = until("the replica stops again", || replica.status().stopped);
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     let mended = Journal {
@@ -234,7 +236,7 @@ fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
     };
     let replica = builder(1, &members, &dir.0)
         .start(common::prepared(mended))
-        .expect("it starts");
+        .expect("replica should start");
     assert_eq!(commands(&replica), ["one", "two", "panic"]);
 }
 
@@ -253,19 +255,19 @@ fn settings_that_cannot_be_are_refused_by_name_and_leave_no_directory() {
     };
     for (builder, text) in [
         (of(&two[1..]), "replica 1 is not among the members"),
-        (of(&[two[0], two[0]]), "member 1 is named twice"),
+        (of(&[two[0], two[0]]), "member id 1 is zero or appears twice"),
         (of(&[two[0], (0, "127.0.0.1:7002")]), "member 0"),
         (
             of(&[two[0], (2, "http://two")]),
-            "member 2 can't be reached at \"http://two\"",
+            "member 2 has an invalid address \"http://two\"",
         ),
         (
             of(&[two[0], (2, two[0].1)]),
-            "member 2 can't be reached at \"127.0.0.1:7001\"",
+            "member 2 has an invalid address \"127.0.0.1:7001\"",
         ),
         (
             of(&[two[0], (2, "0.0.0.0:7002")]),
-            "member 2 can't be reached at \"0.0.0.0:7002\"",
+            "member 2 has an invalid address \"0.0.0.0:7002\"",
         ),
         (
             of(&two).bootstrap(|bootstrap| bootstrap.witnesses = [1, 2].map(Into::into).into()),
@@ -297,11 +299,11 @@ fn a_directory_in_use_and_a_port_in_use_are_refused_with_a_reason() {
     let members = members(1);
     let first = start(1, &members, &dir.0);
     let again = builder(1, &members, &dir.0).start(Journal::default);
-    let error = again.expect_err("the directory is locked").to_string();
+    let error = again.expect_err("directory should be locked").to_string();
     assert!(error.contains("in use by another"), "{error}");
     let elsewhere = Dir::new("elsewhere");
     let again = builder(1, &members, &elsewhere.0).start(Journal::default);
-    let error = again.expect_err("the port is taken");
+    let error = again.expect_err("port should be in use");
     assert!(matches!(error, StartError::Cluster(_)), "{error}");
     assert!(error.to_string().contains("in use"), "{error}");
     stop([first]);
@@ -320,24 +322,25 @@ fn the_leader_dies_and_the_others_go_on() {
         .map(|id| Some(start(id, &members, &dir.0)))
         .collect();
     assert_eq!(
-        outcome(group[0].as_ref().expect("it runs").propose("a".into())),
+        outcome(group[0].as_ref().expect("replica should be running").propose("a".into())),
         Ok(1)
     );
     let leader = until("a leader", || {
         group.iter().position(|replica| {
-            let replica = replica.as_ref().expect("all run");
+            let replica = replica.as_ref().expect("replica should be running");
             replica.status().state == State::Leader
         })
     });
     stop(group[leader].take());
-    let other = group.iter().flatten().next().expect("two run");
-    // A proposal that is forwarded to a dead leader ends as unknown, so the test waits for the next leader.
+    let other = group.iter().flatten().next().expect("replica should be running");
+    // A proposal that is forwarded to a failed leader has an unknown outcome, so wait for the next
+    // leader.
     until("another leader", || {
         let leads = other.status().leader?;
         (leads.0 != leader as u64 + 1).then_some(())
     });
     assert_eq!(outcome(other.propose("b".into())), Ok(2));
     group[leader] = Some(start(leader as u64 + 1, &members, &dir.0));
-    let back = group[leader].as_ref().expect("it runs");
+    let back = group[leader].as_ref().expect("replica should be running");
     assert_eq!(commands(back), ["a", "b"]);
 }

@@ -1,4 +1,4 @@
-//! A state machine with durable storage of its own: it continues from its stored state, and streams snapshots to slow
+//! Durable state machines, which resume from their stored state and stream snapshots to lagging
 //! replicas.
 #![allow(missing_docs)]
 
@@ -39,7 +39,7 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
                 padding: 1_500_000,
                 ..Counter::open(&disks[id as usize - 1])
             }))
-            .expect("it starts")
+            .expect("replica should start")
     };
     let (first, second) = (start(1), start(2));
     let leader = until("a leader", || {
@@ -48,7 +48,7 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
     });
     let log = logs[leader.0 as usize - 1].reader();
     let mut total = 0;
-    // The leader keeps the log for the third replica for one election timeout.
+    // The leader retains the log for the third replica for one election timeout.
     until("the log is compacted", || {
         for _ in 0..1_000 {
             total += 1;
@@ -58,13 +58,13 @@ fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
     });
     let third = start(3);
     let seen = outcome(third.read(|counter| (counter.count, counter.applied_here)));
-    let (count, applied) = seen.expect("it is read");
+    let (count, applied) = seen.expect("read should succeed");
     assert_eq!(count, total);
-    assert!(applied < total, "it came by a view");
-    let recipients = |counter: &Counter| counter.recipients.lock().expect("no panic").clone();
-    let recipients = [&first, &second].map(|replica| outcome(replica.read(recipients)).expect("it is read"));
+    assert!(applied < total, "the replica should have caught up from a snapshot");
+    let recipients = |counter: &Counter| counter.recipients.lock().expect("lock should not be poisoned").clone();
+    let recipients = [&first, &second].map(|replica| outcome(replica.read(recipients)).expect("read should succeed"));
     assert!(recipients.concat().contains(&third.id()));
-    // The replica deletes the received snapshot once the state machine reports its durable position.
+    // The received snapshot is deleted once the state machine reports its durable position.
     for _ in 0..100 {
         total += 1;
         assert_eq!(outcome(first.propose("+1".into())), Ok(total));
@@ -91,7 +91,7 @@ fn snapshots_in(storage: &MemoryStorage, cluster: u64) -> usize {
         boot: 0,
     };
     let opened = Storage::open(&mut storage.clone(), &bootstrap);
-    opened.expect("it is whole").snapshots.len()
+    opened.expect("storage should open").snapshots.len()
 }
 
 /// A durable state machine restarts without snapshots.
@@ -107,7 +107,7 @@ fn a_durable_machine_starts_again_after_its_log_was_cut() {
             .storage(WalStorage::new(&dir.0))
             .cluster(MemoryCluster::new().link(1))
             .start_any(common::prepared(Counter::open(&disk)))
-            .expect("it starts")
+            .expect("replica should start")
     };
     let replica = start();
     let cluster = replica.status().cluster_id;
@@ -129,12 +129,13 @@ fn a_durable_machine_starts_again_after_its_log_was_cut() {
         initial_members: Vec::new(),
         boot: 0,
     };
-    let log = Storage::open(&mut WalStorage::new(&dir.0), &bootstrap).expect("it is whole");
-    assert!(log.restored.base.position.index > 1, "it was not cut");
+    let log = Storage::open(&mut WalStorage::new(&dir.0), &bootstrap).expect("storage should open");
+    assert!(log.restored.base.position.index > 1, "the log was not compacted");
     assert!(log.snapshots.is_empty());
 }
 
-/// By default the log keeps ten thousand entries, which may take more space than everything else on the disk.
+/// By default, the log retains 10,000 entries, which may take more space than everything else on
+/// the disk.
 #[test]
 fn a_durable_machine_keeps_no_more_bytes_of_the_log_than_asked_for() {
     let _bound = Bound::new();
@@ -146,18 +147,18 @@ fn a_durable_machine_keeps_no_more_bytes_of_the_log_than_asked_for() {
         .storage(storage.clone())
         .cluster(MemoryCluster::new().link(1))
         .start_any(common::prepared(Counter::open(&Disk::default())))
-        .expect("it starts");
+        .expect("replica should start");
     let command = vec![0; 100 << 10];
     for total in 1..=50 {
         assert_eq!(outcome(replica.propose(command.clone().into())), Ok(total));
     }
     let log = storage.reader();
     let last = replica.status().last;
-    until("the log is cut", || {
+    until("the log is compacted", || {
         log.entries(last - 32, last, 1).is_err().then_some(())
     });
     let tail = log.entries(last - 9, last, usize::MAX);
-    assert_eq!(tail.expect("a tail is left").len(), 10);
+    assert_eq!(tail.expect("recent entries should be retained").len(), 10);
 }
 
 #[test]
@@ -182,7 +183,7 @@ fn state_ahead_of_its_own_log_is_corruption() {
     assert!(copied.expect("copies").success());
     add_one(2);
 
-    let error = start(&old_log).map(drop).expect_err("the log is too short");
+    let error = start(&old_log).map(drop).expect_err("the log should be too short");
     assert!(
         matches!(error, StartError::Storage(StorageError::Damaged(_))),
         "{error}"

@@ -20,7 +20,7 @@ trait Value: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + '
 
 impl<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static> Value for T {}
 
-/// Uses `T` as its command, its response and its state.
+/// A state machine that uses `T` as its command, response and state.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent)]
 struct Cell<T>(T);
@@ -51,7 +51,7 @@ fn round_trips<T: Value>(value: &T, blank: T) -> [io::Result<T>; 3] {
     [command, response, state()]
 }
 
-/// Tests at least a thousand arbitrary values, even on a host that is too slow for many cases.
+/// Tests at least 1,000 arbitrary values, even on a slow host.
 fn for_all<T: for<'a> Arbitrary<'a>>(test: fn(T)) {
     const VALUE_BYTES: usize = 128;
     const CASE_BYTES: u32 = 1_000 * VALUE_BYTES as u32;
@@ -233,7 +233,7 @@ enum Chain {
     Link(Box<Chain>),
 }
 
-/// Serde buffers it, which takes more stack per level.
+/// A chain that serde buffers, which takes more stack per level.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type")]
 enum TaggedChain {

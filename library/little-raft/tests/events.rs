@@ -1,4 +1,4 @@
-//! The events that an observer gets. Each names its cause.
+//! The events that an observer receives, and the causes that they report.
 #![allow(missing_docs)]
 
 mod common;
@@ -18,28 +18,28 @@ use little_raft::storage::{
 };
 use little_raft_tools::record;
 
-/// All that was told, with the replica that told it.
+/// All observed events, each with the id of its replica.
 #[derive(Clone, Default)]
 struct Told(Arc<Mutex<Vec<(u64, Event)>>>);
 
 impl Told {
     fn listener(&self, id: u64) -> impl Fn(&Event) + Send + Sync + 'static {
         let told = self.0.clone();
-        move |event| told.lock().expect("no panic").push((id, event.clone()))
+        move |event| told.lock().expect("lock should not be poisoned").push((id, event.clone()))
     }
 
-    /// Waits until this replica has told an event of this kind.
+    /// Waits until the replica has reported a matching event.
     fn await_from(&self, id: u64, what: &str, is_it: impl Fn(&Event) -> bool) {
         self.await_any(what, |by, event| by == id && is_it(event));
     }
 
-    /// Waits until any replica has told such an event.
+    /// Waits until any replica has reported a matching event.
     fn await_any(&self, what: &str, is_it: impl Fn(u64, &Event) -> bool) {
         until(what, || self.has(&is_it).then_some(()));
     }
 
     fn has(&self, is_it: impl Fn(u64, &Event) -> bool) -> bool {
-        let told = self.0.lock().expect("no panic");
+        let told = self.0.lock().expect("lock should not be poisoned");
         told.iter().any(|(by, event)| is_it(*by, event))
     }
 }
@@ -56,7 +56,7 @@ fn three(told: &Told) -> Group {
             .builder(id)
             .observer(listener)
             .start(common::prepared(machine));
-        group.replicas[id as usize - 1] = Some(replica.expect("it starts"));
+        group.replicas[id as usize - 1] = Some(replica.expect("replica should start"));
     }
     group
 }
@@ -68,7 +68,7 @@ fn elections_say_why_they_began_and_how_the_last_leader_ended() {
     let (first, next) = until("a transfer", || {
         let leader = group.leader();
         let next = outcome(group.at(leader).transfer_leadership(None)).ok()?.0;
-        // On a busy machine, the leader may have given up before its successor was elected.
+        // On a busy host, the leader may have timed out before its successor was elected.
         let is_told = told.has(|by, event| {
             by == leader && matches!(event, Event::Raft(RaftEvent::SteppedDown(StepDown::Transferred(to))) if to.0 == next)
         });
@@ -78,28 +78,29 @@ fn elections_say_why_they_began_and_how_the_last_leader_ended() {
         matches!(event, Event::Raft(RaftEvent::Campaigns(Campaign::Transfer(from))) if from.0 == first)
     });
 
-    // On a busy machine, another one may lead by now.
+    // On a busy host, another replica may be the leader by now.
     let next = group.leader();
     group.hub.isolate(next);
-    told.await_from(next, "the loss of its followers", |event| {
+    told.await_from(next, "the loss of quorum", |event| {
         matches!(
             event,
             Event::Raft(RaftEvent::SteppedDown(StepDown::NoContact))
         )
     });
-    told.await_any("an election after a silence", |by, event| {
+    told.await_any("an election after a timeout", |by, event| {
         let Event::Raft(RaftEvent::Campaigns(Campaign::Silence(Some(leader), time))) = event else {
             return false;
         };
         (by != next && leader.0 == next) && *time >= timing().election
     });
 
-    // It can send again, but hears nobody. So it asks for votes, and the others have a leader.
+    // The old leader can now send but not receive, so it requests votes from replicas that have a
+    // leader.
     group.hub.heal();
     for other in (1..=3).filter(|id| *id != next) {
         group.hub.cut(other, next);
     }
-    told.await_any("a refused vote", |by, event| {
+    told.await_any("a rejected vote", |by, event| {
         let Event::Raft(RaftEvent::VoteRefused(to, VoteRefusal::HasLeader(Some(leader)))) = event
         else {
             return false;
@@ -118,10 +119,10 @@ fn writes_tell_the_time_of_each_stage() {
             .timing(timing())
             .data_dir(dir.0.join(id.to_string()));
         let builder = builder.observer(told.listener(*id));
-        builder.start(Journal::default).expect("it starts")
+        builder.start(Journal::default).expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
-    outcome(replicas[0].propose("a".into())).expect("it is applied");
+    outcome(replicas[0].propose("a".into())).expect("proposal should succeed");
     told.await_from(
         1,
         "the wait for the leader",
@@ -134,27 +135,27 @@ fn writes_tell_the_time_of_each_stage() {
         );
     }
     told.await_any(
-        "a flush",
+        "an fsync",
         |_, event| matches!(event, Event::Flushed(time) if *time > Duration::ZERO),
     );
-    told.await_any("the way to a follower", |by, event| {
+    told.await_any("a round trip to a follower", |by, event| {
         matches!(event, Event::RoundTrip(to, time) if to.0 != by && *time < common::BOUND)
     });
     told.await_any(
-        "bytes for another",
+        "sent bytes",
         |by, event| matches!(event, Event::Sent(to, bytes) if to.0 != by && *bytes > 0),
     );
     told.await_any(
-        "bytes from another",
+        "received bytes",
         |by, event| matches!(event, Event::Received(from, bytes) if from.0 != by && *bytes > 0),
     );
     stop(replicas);
-    told.await_from(1, "its end", |event| {
+    told.await_from(1, "the stop event", |event| {
         matches!(event, Event::Stopped(StopReason::Requested))
     });
 }
 
-/// The threads of the cluster tell events, too.
+/// The transport's threads also report events.
 #[test]
 fn an_observer_that_panics_stops_its_replica() {
     let (_bound, dir) = (Bound::new(), Dir::new("panics"));
@@ -169,10 +170,10 @@ fn an_observer_that_panics_stops_its_replica() {
             let is_received = matches!(event, Event::Received(..));
             assert!(!is_first || !is_received, "no observer");
         });
-        builder.start(Journal::default).expect("it starts")
+        builder.start(Journal::default).expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
-    let reason = until("it stops", || replicas[0].status().stopped);
+    let reason = until("the replica stops", || replicas[0].status().stopped);
     assert_eq!(reason, StopReason::Panic("no observer".into()));
     stop(replicas);
 }
@@ -191,19 +192,19 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
         .members([(1, "one")])
         .options(|options| options.snapshot_entries = 5);
     let first = first.held_log_max(0).start(Journal::default);
-    let first = first.expect("it starts");
+    let first = first.expect("replica should start");
     for _ in 0..20 {
-        outcome(first.propose("a".into())).expect("it is applied");
+        outcome(first.propose("a".into())).expect("proposal should succeed");
     }
     told.await_from(
         1,
         "a snapshot",
         |event| matches!(event, Event::SnapshotTaken(at) if at.index >= 5),
     );
-    until("a shorter log", || {
-        // The log is cut up to the older of two snapshots.
-        outcome(first.propose("a".into())).expect("it is applied");
-        let told = told.0.lock().expect("no panic");
+    until("the log is compacted", || {
+        // The log is compacted up to the older of two snapshots.
+        outcome(first.propose("a".into())).expect("proposal should succeed");
+        let told = told.0.lock().expect("lock should not be poisoned");
         let taken = |(_, event): &&(u64, Event)| matches!(event, Event::SnapshotTaken(_));
         (told.iter().filter(taken).count() > 1).then_some(())
     });
@@ -212,28 +213,28 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(first.status().cluster_id))
         .start(Journal::default)
-        .expect("it starts");
+        .expect("replica should start");
     let change = MemberChange::new().add(2, "two");
-    outcome(first.change_members(change)).expect("it is added");
+    outcome(first.change_members(change)).expect("replica should be added");
     told.await_from(
         1,
-        "its members",
+        "the membership change",
         |event| matches!(event, Event::Members(group) if group.members.len() == 2),
     );
     told.await_from(
         2,
-        "the snapshot's arrival",
+        "the snapshot to be received",
         |event| matches!(event, Event::SnapshotReceived(from, at) if from.0 == 1 && at.index >= 5),
     );
     told.await_from(
         1,
-        "that it was sent",
+        "the snapshot to be sent",
         |event| matches!(event, Event::SnapshotSent(to) if to.0 == 2),
     );
     stop([first, second]);
 }
 
-/// A storage that is full while the test says so.
+/// A storage that reports a full disk while its flag is set.
 struct Narrow(MemoryStorage, Arc<AtomicBool>);
 
 impl Storage for Narrow {
@@ -267,17 +268,17 @@ fn a_full_disk_is_told_and_so_is_its_end() {
         .cluster(MemoryCluster::new().link(1))
         .observer(told.listener(1))
         .start(Journal::default)
-        .expect("it starts");
-    outcome(replica.propose("a".into())).expect("it is applied");
+        .expect("replica should start");
+    outcome(replica.propose("a".into())).expect("proposal should succeed");
     full.store(true, Ordering::SeqCst);
     let waits = replica.propose("b".into());
     told.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
     full.store(false, Ordering::SeqCst);
     told.await_from(1, "room", |event| matches!(event, Event::DiskFree));
-    outcome(waits).expect("it is applied after all");
+    outcome(waits).expect("proposal should succeed once there is space");
 }
 
-/// The records are read while the replicas run, and after one has started again.
+/// The recordings are read while the replicas are running, and after one has restarted.
 #[test]
 fn the_records_of_all_replicas_make_one_story() {
     let _bound = Bound::new();
@@ -287,10 +288,10 @@ fn the_records_of_all_replicas_make_one_story() {
     let start = |id: u64| {
         let replica = Replica::builder(id).members(members.clone());
         let replica = replica.data_dir(data_dir(id)).timing(timing());
-        replica.start(Journal::default).expect("it starts")
+        replica.start(Journal::default).expect("replica should start")
     };
     let first_leader_after = |before: u64| {
-        until("the story has another leader", || {
+        until("the timeline shows another leader", || {
             let story = record::timeline(&[1, 2, 3].map(data_dir)).ok()?;
             assert!(story.is_sorted_by_key(|timed| timed.time));
             story.iter().find_map(|timed| match timed.event {
@@ -306,7 +307,7 @@ fn the_records_of_all_replicas_make_one_story() {
     let mut replicas = [1, 2, 3].map(start);
     let (leader, term) = first_leader_after(0);
     let at = leader.0 as usize - 1;
-    outcome(replicas[at].stop()).expect("nothing has failed");
+    outcome(replicas[at].stop()).expect("replica should stop cleanly");
     replicas[at] = start(leader.0);
     assert_ne!(first_leader_after(term).0, leader);
     stop(replicas);

@@ -1,4 +1,4 @@
-//! Members lose their data, or a part of it, and become whole again by themselves. They have real files and connections.
+//! Self-healing of members that lose some or all of their data, with real files and connections.
 #![allow(missing_docs)]
 
 mod common;
@@ -21,14 +21,14 @@ use little_raft::storage::{Identity, Storage, Write};
 use little_raft::{Builder, Replica};
 use little_raft_tools::recover::inspect_group;
 
-/// The first command. Its bytes are found in the log by this text.
+/// The first command, whose text is used to locate it in the log.
 const FIRST: &str = "the first command";
 const FIRST_SEGMENT: &str = "0000000000000001.log";
 
 struct Group {
     replicas: Vec<Option<Replica<Journal>>>,
     members: Vec<(u64, String)>,
-    /// The warnings and the repairs of all replicas, as text.
+    /// The warnings and repair events of all replicas, as text.
     told: Arc<Mutex<Vec<String>>>,
     adjust: fn(&mut HealingOptions),
     dir: Dir,
@@ -40,7 +40,7 @@ impl Group {
         Self::with(name, 3, |_| {})
     }
 
-    /// Starts a group that has two commands, and whose members have their marks.
+    /// Starts a cluster with two commands, and waits until all member files exist.
     fn with(name: &str, count: u64, adjust: fn(&mut HealingOptions)) -> Self {
         let mut group = Self {
             replicas: (0..count).map(|_| None).collect(),
@@ -71,7 +71,7 @@ impl Group {
         let told = self.told.clone();
         let hear = move |event: &Event| {
             if matches!(event, Event::Healing(_) | Event::Warning(_)) {
-                told.lock().expect("no panic").push(event.to_string());
+                told.lock().expect("lock should not be poisoned").push(event.to_string());
             }
         };
         let builder = Replica::builder(id)
@@ -86,7 +86,7 @@ impl Group {
     }
 
     fn start(&mut self, id: u64) {
-        self.replicas[id as usize - 1] = Some(self.try_to_start(id).expect("it starts"));
+        self.replicas[id as usize - 1] = Some(self.try_to_start(id).expect("replica should start"));
     }
 
     fn stop(&mut self, id: u64) {
@@ -94,7 +94,7 @@ impl Group {
     }
 
     fn at(&self, id: u64) -> &Replica<Journal> {
-        self.replicas[id as usize - 1].as_ref().expect("it runs")
+        self.replicas[id as usize - 1].as_ref().expect("replica should be running")
     }
 
     fn propose(&self, id: u64, command: &'static str) {
@@ -103,26 +103,26 @@ impl Group {
         });
     }
 
-    /// Flips a bit of the first command in a replica's log.
+    /// Flips a bit in the first command of a replica's log.
     fn damage(&self, id: u64) {
-        let files = fs::read_dir(self.data(id)).expect("it is there").flatten();
+        let files = fs::read_dir(self.data(id)).expect("directory should be readable").flatten();
         let is_segment = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
         let first = files.map(|file| file.path()).filter(is_segment).min();
-        flip_a_bit(&first.expect("it has a log"));
+        flip_a_bit(&first.expect("a log segment should exist"));
     }
 
     fn snapshots(&self, id: u64) -> Vec<PathBuf> {
-        let files = fs::read_dir(self.data(id).join("snapshots")).expect("it is there");
+        let files = fs::read_dir(self.data(id).join("snapshots")).expect("directory should be readable");
         let mut files: Vec<_> = files.flatten().map(|file| file.path()).collect();
         files.sort();
         files
     }
 
-    /// Lets a replica take snapshots until its log no longer has the first commands.
+    /// Takes snapshots until the first commands are compacted out of the replica's log.
     fn compact(&self, id: u64) {
         for _ in 0..3 {
             self.propose(id, "one more");
-            outcome(self.at(id).take_snapshot()).expect("it is taken");
+            outcome(self.at(id).take_snapshot()).expect("snapshot should succeed");
         }
         self.propose(id, "after the snapshots");
     }
@@ -132,10 +132,11 @@ impl Group {
         until("a read", || read().ok())
     }
 
-    /// Waits until the replica has all commands and its mark, and all members vote with their own directories.
+    /// Waits until the replica has all commands and a member file, and all members are voters with
+    /// bound directories.
     fn await_whole(&self, id: u64) {
         let replica = self.at(id);
-        until("it is whole", || {
+        until("the replica is healthy", || {
             let first = outcome(replica.read(|journal| journal.commands.first().cloned())).ok()?;
             assert_eq!(first.as_deref(), Some(FIRST));
             let status = replica.status();
@@ -150,22 +151,22 @@ impl Group {
     }
 
     fn has_told(&self, text: &str) -> bool {
-        let told = self.told.lock().expect("no panic");
+        let told = self.told.lock().expect("lock should not be poisoned");
         told.iter().any(|message| message.contains(text))
     }
 }
 
-/// Damages the first command in this file.
+/// Corrupts the first command in this file.
 fn flip_a_bit(path: &Path) {
-    let mut bytes = fs::read(path).expect("it is there");
+    let mut bytes = fs::read(path).expect("file should be readable");
     let at = bytes
         .windows(FIRST.len())
         .position(|window| window == FIRST.as_bytes());
-    let at = at.expect("it has the command");
+    let at = at.expect("file should contain the command");
     bytes[at] ^= 1;
     let file = fs::File::options().write(true).open(path);
     let written = file.and_then(|file| file.write_all_at(&bytes[at..=at], at as u64));
-    written.expect("it is written");
+    written.expect("write should succeed");
 }
 
 fn is_damage(started: Result<Replica<Journal>, StartError>) -> bool {
@@ -179,11 +180,11 @@ fn a_member_with_a_damaged_log_heals_at_its_start() {
     group.damage(3);
     group.start(3);
     group.await_whole(3);
-    let repair = group.at(3).status().repair.expect("it was repaired");
-    assert!(repair.cause.contains("is damaged at byte"), "{repair:?}");
-    assert!(!repair.old_data.expect("it was moved").exists());
-    assert!(group.has_told("heals") && group.has_told("is whole again after"));
-    // Its vote counts.
+    let repair = group.at(3).status().repair.expect("status should show the repair");
+    assert!(repair.cause.contains("is corrupt at byte"), "{repair:?}");
+    assert!(!repair.old_data.expect("old data should have been moved aside").exists());
+    assert!(group.has_told("repair started") && group.has_told("repair finished after"));
+    // The repaired member's vote counts again.
     group.stop(1);
     group.propose(3, "without the first member");
 }
@@ -231,13 +232,13 @@ fn a_copy_of_a_member_that_answers_is_not_renewed() {
         group.dir.0.join("3.member"),
         group.dir.0.join("copy.member"),
     )
-    .expect("it is copied");
+    .expect("copy should succeed");
     let refused = Healing::new(&copy).repair(&Damage::Log("a test".into()));
     assert!(
         matches!(refused, Err(HealError::NotRenewed(_))),
         "{refused:?}"
     );
-    assert!(!copy.exists(), "a rejected repair creates no directory");
+    assert!(!copy.exists(), "a rejected repair should not create a directory");
     assert!(
         group
             .at(1)
@@ -253,11 +254,11 @@ fn rot_is_found_while_the_member_runs() {
     let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
     let mut group = Group::with("heal-rot", 3, often);
     group.propose(3, "the third");
-    // The group needs this member now, so it runs on.
+    // The cluster now needs this member, so it keeps running.
     group.stop(2);
     group.damage(3);
     until("a warning", || {
-        group.has_told("is damaged at byte").then_some(())
+        group.has_told("is corrupt at byte").then_some(())
     });
     group.propose(3, "it still votes");
 
@@ -280,26 +281,26 @@ fn a_state_that_differs_gives_way_only_to_the_same_version() {
         .healing(3)
         .version(Journal::VERSION.to_string())
         .repair(&differs)
-        .expect("it is repaired");
+        .expect("repair should succeed");
     group.start(3);
     group.await_whole(3);
-    let repair = group.at(3).status().repair.expect("it was repaired");
+    let repair = group.at(3).status().repair.expect("status should show the repair");
     assert!(
         repair
             .old_data
-            .expect("it was moved")
+            .expect("old data should have been moved aside")
             .join("manifest")
             .exists()
     );
 }
 
-/// Its description alone would begin a new group at once.
+/// Based on its settings alone, the member would immediately bootstrap a new cluster.
 #[test]
 fn the_only_initial_member_does_not_begin_its_group_again() {
     let mut group = Group::new("heal-founder");
     let all = group.members.clone();
     (1..=3).for_each(|id| group.stop(id));
-    fs::remove_dir_all(&group.dir.0).expect("it is there");
+    fs::remove_dir_all(&group.dir.0).expect("delete should succeed");
     group.members.truncate(1);
     group.start(1);
     group.propose(1, FIRST);
@@ -308,14 +309,14 @@ fn the_only_initial_member_does_not_begin_its_group_again() {
             .builder(id)
             .join([&all[0].1])
             .address(&all[id as usize - 1].1);
-        Some(builder.start(Journal::default).expect("it joins"))
+        Some(builder.start(Journal::default).expect("replica should join"))
     };
     group.replicas[1] = join(&group, 2);
     group.replicas[2] = join(&group, 3);
     (1..=3).for_each(|id| group.await_whole(id));
     (1..=3).for_each(|id| group.stop(id));
 
-    fs::remove_dir_all(group.data(1)).expect("it is there");
+    fs::remove_dir_all(group.data(1)).expect("delete should succeed");
     let alone = group.try_to_start(1).map(drop);
     assert!(
         matches!(alone, Err(StartError::FormerMember { .. })),
@@ -328,9 +329,9 @@ fn the_only_initial_member_does_not_begin_its_group_again() {
     group.stop(1);
     group.start(1);
 
-    // A member that has joined heals with its own description, too.
+    // A member that has joined is also repaired with its original settings.
     group.stop(3);
-    fs::remove_dir_all(group.data(3)).expect("it is there");
+    fs::remove_dir_all(group.data(3)).expect("delete should succeed");
     group.replicas[2] = join(&group, 3);
     group.await_whole(3);
 }
@@ -338,24 +339,25 @@ fn the_only_initial_member_does_not_begin_its_group_again() {
 #[test]
 fn a_removed_member_loses_its_mark() {
     let group = Group::new("heal-removed");
-    outcome(group.at(1).change_members(MemberChange::new().remove(3))).expect("it is removed");
+    outcome(group.at(1).change_members(MemberChange::new().remove(3))).expect("removal should succeed");
     let mark = group.dir.0.join("3.member");
-    until("the mark is gone", || (!mark.exists()).then_some(()));
+    until("the member file is deleted", || (!mark.exists()).then_some(()));
 }
 
-/// The others have lost their disks with the marks, and have begun a second group at the same addresses.
+/// The other members have lost their disks and member files, and have bootstrapped a second cluster
+/// at the same addresses.
 #[test]
 fn the_last_copy_is_not_given_up_for_a_second_group() {
     let mut group = Group::new("heal-second");
     (1..=3).for_each(|id| group.stop(id));
     for id in [1, 2] {
-        fs::remove_dir_all(group.data(id)).expect("it is there");
-        fs::remove_file(group.dir.0.join(format!("{id}.member"))).expect("it is there");
+        fs::remove_dir_all(group.data(id)).expect("delete should succeed");
+        fs::remove_file(group.dir.0.join(format!("{id}.member"))).expect("delete should succeed");
         let hasty = group
             .builder(id)
             .adjust(|config| config.bootstrap_wait = Duration::ZERO);
         let started = hasty.members(group.members.clone()).start(Journal::default);
-        group.replicas[id as usize - 1] = Some(started.expect("it starts"));
+        group.replicas[id as usize - 1] = Some(started.expect("replica should start"));
     }
     for _ in 0..10 {
         group.propose(1, "of the second group");
@@ -368,26 +370,28 @@ fn the_last_copy_is_not_given_up_for_a_second_group() {
     assert!(group.data(3).join("manifest").exists());
 }
 
-/// The log of the others still begins at index 1, so no snapshot hides what the machine had before.
+/// The other logs still start at index 1, so no snapshot overwrites the state machine's earlier
+/// state.
 #[test]
 fn a_repair_leaves_no_state_of_an_older_snapshot_behind() {
     let mut group = Group::new("heal-snapshot");
     group.propose(3, "one more");
-    outcome(group.at(3).take_snapshot()).expect("it is taken");
+    outcome(group.at(3).take_snapshot()).expect("snapshot should succeed");
     let oldest = group.snapshots(3).remove(0);
-    let bytes = fs::read(&oldest).expect("it is there");
+    let bytes = fs::read(&oldest).expect("file should be readable");
     group.compact(3);
     group.stop(3);
-    fs::remove_dir_all(group.data(3).join("snapshots")).expect("it is there");
-    fs::create_dir(group.data(3).join("snapshots")).expect("it is made");
-    fs::write(oldest, bytes).expect("it is written");
+    fs::remove_dir_all(group.data(3).join("snapshots")).expect("delete should succeed");
+    fs::create_dir(group.data(3).join("snapshots")).expect("temp dir should be writable");
+    fs::write(oldest, bytes).expect("write should succeed");
     group.start(3);
     group.await_whole(3);
     assert!(group.at(3).status().repair.is_some());
     assert_eq!(group.commands(3), group.commands(1));
 }
 
-/// Only the damaged member has the newest entry, so the group has no leader until that one is back with its log and its vote.
+/// Only the corrupt member has the newest entry, so the cluster has no leader until that member
+/// returns with its log and its vote.
 #[test]
 fn a_member_with_damaged_snapshots_keeps_its_vote_and_needs_no_majority() {
     let mut group = Group::new("heal-state");
@@ -412,7 +416,7 @@ fn a_member_with_damaged_snapshots_keeps_its_vote_and_needs_no_majority() {
 fn a_state_that_ends_before_the_log_is_refused_and_damaged_data_stays() {
     let mut group = Group::new("heal-old-state");
     let state = group.dir.0.join("state");
-    fs::write(&state, "the file of a durable machine").expect("it is written");
+    fs::write(&state, "the file of a durable machine").expect("write should succeed");
     group.stop(1);
     group.compact(3);
     group.stop(2);
@@ -444,10 +448,10 @@ fn a_rotten_snapshot_is_found_while_the_member_runs() {
     group.compact(3);
     let members = group.at(3).status().members_version;
     let [older, newest] = &group.snapshots(3)[..] else {
-        panic!("it keeps two snapshots");
+        panic!("expected two snapshots");
     };
     flip_a_bit(older);
-    until("the older one goes", || (!older.exists()).then_some(()));
+    until("the older snapshot is deleted", || (!older.exists()).then_some(()));
     group.propose(3, "it runs on");
 
     flip_a_bit(newest);
@@ -457,7 +461,7 @@ fn a_rotten_snapshot_is_found_while_the_member_runs() {
     assert_eq!(group.at(3).status().members_version, members);
 }
 
-/// The others were restored from old copies, and have committed other entries since.
+/// The other members were restored from old copies, and have since committed different entries.
 #[test]
 fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
     let mut group = Group::new("heal-other-history");
@@ -469,7 +473,8 @@ fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
     for id in [1, 2] {
         copy(group.data(id), group.data(id).with_extension("copy"));
     }
-    // Entries of one term look alike in both histories. So the lost one gets a much later term.
+    // Entries with the same term look alike in both histories, so give the lost history a much
+    // later term.
     for _ in 0..5 {
         (1..=3).for_each(|id| group.start(id));
         group.propose(3, "of the lost history");
@@ -479,7 +484,7 @@ fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
     group.compact(3);
     (1..=3).for_each(|id| group.stop(id));
     for id in [1, 2] {
-        fs::remove_dir_all(group.data(id)).expect("it is there");
+        fs::remove_dir_all(group.data(id)).expect("delete should succeed");
         copy(group.data(id).with_extension("copy"), group.data(id));
         group.start(id);
     }
@@ -503,7 +508,7 @@ fn zeroed_log_tail_is_detected_after_a_clean_stop() {
     assert!(is_damage(group.try_to_start(1)));
 }
 
-/// The copy is what a crash would leave behind. The log is never idle.
+/// The copy simulates a crash while the log is under load.
 #[test]
 fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
     let group = Group::with("heal-zeroed-busy", 1, |_| {});
@@ -527,7 +532,7 @@ fn zero_from_first_command(path: &Path) {
     let mut bytes = fs::read(path).expect("reads");
     let mut windows = bytes.windows(FIRST.len());
     let at = windows.position(|window| window == FIRST.as_bytes());
-    bytes[at.expect("it has the command")..].fill(0);
+    bytes[at.expect("file should contain the command")..].fill(0);
     fs::write(path, bytes).expect("writes");
 }
 
@@ -553,7 +558,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
         let replica = builder.data_dir(&data).start(Journal::default);
         let replica = replica.expect("starts");
         assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
-        fault(&data, &data.with_extension("other")).expect("injects the fault");
+        fault(&data, &data.with_extension("other")).expect("fault injection should succeed");
         let reason = until("the replica stops", || replica.status().stopped);
         assert!(matches!(reason, StopReason::Damaged(_)), "{reason}");
         stop([replica]);
@@ -573,15 +578,15 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     };
     storage.open(&bootstrap).expect("opens");
     fs::remove_dir_all(&dir.0).expect("deletes");
-    // A write with a base triggers the upkeep, which fails to create the next segment.
+    // A write with a base triggers maintenance, which fails to create the next segment.
     let writes = [Write {
         number: 1,
         hard_state: Default::default(),
         base: Some(Box::default()),
         entries: [].into(),
     }];
-    storage.append(&writes).expect("the segment is still open");
-    let error = storage.append(&writes).expect_err("the log is closed");
+    storage.append(&writes).expect("the segment should still be open");
+    let error = storage.append(&writes).expect_err("the log should be closed");
     assert!(matches!(error, StorageError::Damaged(_)), "{error}");
 }
 

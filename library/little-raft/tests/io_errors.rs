@@ -1,4 +1,4 @@
-//! I/O errors of a durable state machine pause applying, and never allow an entry to be skipped.
+//! I/O errors from a durable state machine pause applying, and never cause an entry to be skipped.
 #![allow(missing_docs)]
 
 mod common;

@@ -1,4 +1,4 @@
-//! Replicas that join by one address, and replicas that come back at another address, on real sockets.
+//! Replicas that join through one address or restart at a new address, over real sockets.
 #![allow(missing_docs)]
 
 mod common;
@@ -17,7 +17,7 @@ fn builder(id: u64, dir: &Dir) -> Builder<Journal> {
 
 fn bootstrap(id: u64, initial_members: &Members, dir: &Dir) -> Replica<Journal> {
     let initial_member = builder(id, dir).members(initial_members.clone());
-    initial_member.start(Journal::default).expect("it starts")
+    initial_member.start(Journal::default).expect("replica should start")
 }
 
 fn join(id: u64, address: &str, at: &str, dir: &Dir) -> Result<Replica<Journal>, StartError> {
@@ -31,7 +31,7 @@ fn address_of(id: u64, by: &Replica<Journal>) -> Option<String> {
     member.map(|member| member.address.clone())
 }
 
-/// Waits until `by` has these addresses for the members.
+/// Waits until the membership on `by` contains these addresses.
 fn until_recorded(by: &Replica<Journal>, moved: &[(u64, &str)]) {
     until("the new addresses are recorded", || {
         let is_so = |(id, address): &(u64, &str)| address_of(*id, by).as_deref() == Some(*address);
@@ -46,26 +46,26 @@ fn a_replica_joins_by_the_address_of_any_member() {
     let mut initial_members = members(4);
     let (_, fourth) = initial_members
         .pop()
-        .expect("one more than the initial members");
+        .expect("member list should not be empty");
     let group = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(group[0].propose("x".into())).expect("a majority is up");
+    outcome(group[0].propose("x".into())).expect("a majority should be up");
     let leader = until("a leader", || group[0].status().leader);
     let follower = initial_members
         .iter()
         .find(|(id, _)| ReplicaId(*id) != leader);
-    let (_, asked) = follower.expect("two follow");
-    let newcomer = join(4, &fourth, asked, &dir).expect("it joins");
-    until("it votes", || {
+    let (_, asked) = follower.expect("a follower should exist");
+    let newcomer = join(4, &fourth, asked, &dir).expect("replica should join");
+    until("the new replica is a voter", || {
         let status = newcomer.status();
         let votes = status.members.iter().filter(|member| member.role.is_some()).count() == 4;
         votes.then_some(())
     });
-    outcome(newcomer.propose("y".into())).expect("it proposes");
-    // Later starts ask nobody.
+    outcome(newcomer.propose("y".into())).expect("proposal should succeed");
+    // Later starts send no join request.
     stop([newcomer]);
-    let again = join(4, &fourth, "127.0.0.1:1", &dir).expect("it starts again");
+    let again = join(4, &fourth, "127.0.0.1:1", &dir).expect("replica should restart");
     let commands = outcome(again.read(|journal| journal.commands.clone()));
-    assert_eq!(commands.expect("it is read"), ["x", "y"]);
+    assert_eq!(commands.expect("read should succeed"), ["x", "y"]);
 }
 
 #[test]
@@ -75,11 +75,12 @@ fn a_member_that_was_added_first_takes_its_place() {
     let mut initial_members = members(2);
     let (_, second) = initial_members
         .pop()
-        .expect("one more than the initial members");
+        .expect("member list should not be empty");
     let first = bootstrap(1, &initial_members, &dir);
-    // A leader's status may show a change later than that of a follower. So each is asked about its own directory.
+    // The leader's status may show a change later than a follower's, so query each replica about
+    // its own directory.
     let version_when_bound = |replica: &Replica<Journal>| {
-        until("its directory is bound", || {
+        until("the data directory is bound", || {
             let status = replica.status();
             let own = status.members.iter().find(|member| member.id == replica.id())?;
             own.directory_id.map(|_| status.members_version)
@@ -87,13 +88,14 @@ fn a_member_that_was_added_first_takes_its_place() {
     };
     let version = version_when_bound(&first);
     let added = MemberChange::new().add_learner(2, &second).once_committed();
-    outcome(first.change_members(added)).expect("it is added");
-    let newcomer = join(2, &second, &initial_members[0].1, &dir).expect("it joins");
-    // It was added once, and then its data directory was bound.
+    outcome(first.change_members(added)).expect("replica should be added");
+    let newcomer = join(2, &second, &initial_members[0].1, &dir).expect("replica should join");
+    // One change added the replica, and another bound its data directory.
     assert_eq!(version_when_bound(&newcomer), version + 2);
 }
 
-/// The moved replicas still get the original list of initial members, since that list identifies the group.
+/// The moved replicas still use the original list of initial members, because it identifies the
+/// cluster.
 #[test]
 fn a_majority_comes_back_at_other_addresses() {
     let _bound = Bound::new();
@@ -101,15 +103,15 @@ fn a_majority_comes_back_at_other_addresses() {
     let mut initial_members = members(5);
     let new = initial_members.split_off(3);
     let [first, second, third] = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(first.propose("x".into())).expect("a majority is up");
+    outcome(first.propose("x".into())).expect("a majority should be up");
     stop([second, third]);
     let [second, third] = [(2, &new[0].1), (3, &new[1].1)].map(|(id, address)| {
         let moved = builder(id, &dir)
             .members(initial_members.clone())
             .address(address);
-        moved.start(Journal::default).expect("it starts")
+        moved.start(Journal::default).expect("replica should start")
     });
-    until("they find each other", || {
+    until("the replicas reconnect", || {
         outcome(second.propose("y".into())).ok()
     });
     for replica in [&first, &second, &third] {
@@ -117,7 +119,7 @@ fn a_majority_comes_back_at_other_addresses() {
     }
 }
 
-/// It doesn't know the leader, which has joined meanwhile. And the leader doesn't know where it is now.
+/// The leader joined while the member was down, so neither has the other's current address.
 #[test]
 fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
     let _bound = Bound::new();
@@ -125,10 +127,10 @@ fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
     let mut initial_members = members(5);
     let new = initial_members.split_off(3);
     let [first, second, third] = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(first.propose("x".into())).expect("a majority is up");
+    outcome(first.propose("x".into())).expect("a majority should be up");
     stop([third]);
-    let fourth = join(4, &new[0].1, &initial_members[0].1, &dir).expect("it joins");
-    until("the new one leads", || {
+    let fourth = join(4, &new[0].1, &initial_members[0].1, &dir).expect("replica should join");
+    until("the new replica is the leader", || {
         for replica in [&first, &second] {
             let _only_the_leader_can = outcome(replica.transfer_leadership(Some(fourth.id())));
         }
@@ -137,27 +139,28 @@ fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
     let moved = builder(3, &dir)
         .members(initial_members.clone())
         .address(&new[1].1);
-    let third = moved.start(Journal::default).expect("it starts");
-    until("it is found", || outcome(third.propose("y".into())).ok());
+    let third = moved.start(Journal::default).expect("replica should start");
+    until("the moved replica reconnects", || outcome(third.propose("y".into())).ok());
 }
 
-/// Nobody else can tell them where the other is. Fails if they are recorded one after the other: each has the other's address.
+/// No third replica can supply the addresses. Recording them one at a time would fail, because each
+/// replica has the other's old address.
 #[test]
 fn two_swap_their_addresses() {
     let _bound = Bound::new();
     let dir = Dir::new("swapped");
     let initial_members = members(2);
     let group = [1, 2].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(group[0].propose("x".into())).expect("both are up");
+    outcome(group[0].propose("x".into())).expect("both replicas should be up");
     stop(group);
     let swapped = [(1, &initial_members[1].1), (2, &initial_members[0].1)];
     let [first, second] = swapped.map(|(id, address)| {
         let moved = builder(id, &dir)
             .members(initial_members.clone())
             .address(address);
-        moved.start(Journal::default).expect("it starts")
+        moved.start(Journal::default).expect("replica should start")
     });
-    until("they find each other", || {
+    until("the replicas reconnect", || {
         outcome(first.propose("y".into())).ok()
     });
     until_recorded(

@@ -1,7 +1,9 @@
-//! This version reads the data of earlier ones: a data directory, and messages of every kind.
+//! Format compatibility. This version must read a data directory and every kind of message from
+//! earlier versions.
 //!
-//! From the first release on, the files in `kept` must never be regenerated. A change that fails here would lose the data of existing groups, or
-//! replicas of two versions could not communicate. A new kind of message is appended to `kept/messages.txt`.
+//! After the first release, the files in `kept` must never be regenerated. A change that fails
+//! these tests would lose the data of existing clusters, or prevent replicas of different versions
+//! from communicating. Append new kinds of messages to `kept/messages.txt`.
 #![allow(missing_docs)]
 
 mod common;
@@ -20,7 +22,7 @@ use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::request::{Once, ProposeOptions};
 use little_raft::{Context, Replica};
 
-/// The state machine that wrote the kept data directory. It must not change either.
+/// The state machine that wrote the data directory fixture. It must not change either.
 #[derive(Default)]
 struct Journal(Vec<String>);
 
@@ -64,7 +66,7 @@ fn a_kept_data_directory_is_read() {
         .data_dir(&dir.0)
         .cluster(MemoryCluster::new().link(1))
         .start(Journal::default)
-        .expect("it starts");
+        .expect("replica should start");
 
     let commands = outcome(replica.read(|journal| journal.0.clone()));
     let expected: Vec<String> = (1..=60).map(|number| format!("command {number}")).collect();
@@ -81,12 +83,12 @@ fn a_kept_data_directory_is_read() {
         (ReplicaId(3), "three:7003", Some(Role::Learner), 0),
     ];
     assert_eq!(members, expected);
-    let timing = status.group_timing.expect("it was set");
+    let timing = status.group_timing.expect("cluster timing should be set");
     assert_eq!(timing.heartbeat, Duration::from_millis(30));
     assert_eq!(timing.election, Duration::from_millis(300));
     assert_ne!(
         status.last_matching_digest, 0,
-        "the kept digests are those of this state"
+        "the stored digests should match this state"
     );
 
     // The snapshot contains the session and its first response. The second response is in the log.
@@ -112,7 +114,7 @@ fn kept_messages_are_read_and_written_alike() {
     let mut envelope = Bytes::new();
     for kept in include_str!("kept/messages.txt").split("\n\n") {
         let [name, values, bytes] = kept.lines().collect::<Vec<_>>()[..] else {
-            panic!("not three lines: {kept}");
+            panic!("expected three lines: {kept}");
         };
         let bytes = Bytes::from(from_hex(bytes));
         let message = Message::from_bytes(bytes.clone());
@@ -127,17 +129,17 @@ fn kept_messages_are_read_and_written_alike() {
         let message = Message::from_bytes([&envelope[..], &[kind]].concat().into());
         let is_unknown =
             matches!(message, Err(DecodeError::Unknown(_, value)) if value == u64::from(kind));
-        assert!(is_unknown, "no kept message has the kind {kind}");
+        assert!(is_unknown, "no fixture for message kind {kind}");
     }
 }
 
 /// The kinds of messages that were added later.
 const NEWER_KINDS: [u8; 0] = [];
 
-/// The size of a message up to its kind: the version, seven numbers, and an optional number.
+/// The size of a message before its kind: the version, seven numbers and an optional number.
 const ENVELOPE_BYTES: usize = 1 + 7 * 8 + 9;
 
-/// Returns the values in a message, in order. Field names are left out, since they may change.
+/// Returns the values in a message, in order. Field names are omitted, because they may change.
 fn values_of(message: &Message) -> String {
     let text = format!("{message:?}");
     let words = text.split(|char: char| !char.is_alphanumeric());
@@ -147,28 +149,28 @@ fn values_of(message: &Message) -> String {
     words.filter(is_value).collect::<Vec<_>>().join(" ")
 }
 
-/// Writes the files that `text` describes. Each starts with a line with its name. Its bytes follow as digits, or as a
-/// number of zeros.
+/// Writes the files that `text` describes. Each file starts with a line that contains its name,
+/// followed by its bytes as hex digits or as counts of zeros.
 fn write_files(text: &str, dir: &Path) {
     for file in text.split("file ").skip(1) {
-        let (name, lines) = file.split_once('\n').expect("a name has its own line");
+        let (name, lines) = file.split_once('\n').expect("name should be on its own line");
         let mut bytes = Vec::new();
         for line in lines.lines() {
             match line.strip_prefix("zeros ") {
                 Some(count) => {
-                    bytes.resize(bytes.len() + count.parse::<usize>().expect("a count"), 0)
+                    bytes.resize(bytes.len() + count.parse::<usize>().expect("count should be a number"), 0)
                 }
                 None => bytes.extend(from_hex(line)),
             }
         }
         let path = dir.join(name);
-        fs::create_dir_all(path.parent().expect("it is in `dir`")).expect("it is made");
-        fs::write(path, bytes).expect("it is written");
+        fs::create_dir_all(path.parent().expect("path should have a parent")).expect("temp dir should be writable");
+        fs::write(path, bytes).expect("temp dir should be writable");
     }
 }
 
 fn from_hex(digits: &str) -> Vec<u8> {
     let pairs = digits.as_bytes().chunks(2);
     let bytes = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
-    bytes.collect::<Option<_>>().expect("two digits a byte")
+    bytes.collect::<Option<_>>().expect("fixture should be valid hex")
 }

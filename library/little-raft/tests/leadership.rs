@@ -17,8 +17,8 @@ fn leadership_waits_until_earlier_terms_are_applied() {
     stuck.store(true, Ordering::SeqCst);
     group.kill(new);
     group.start_with(new, slow, |builder| builder);
-    outcome(group.at(old).propose("stuck".into())).expect("it is applied");
-    until("it hangs", || is_stuck.load(Ordering::SeqCst).then_some(()));
+    outcome(group.at(old).propose("stuck".into())).expect("proposal should succeed");
+    until("the state machine is blocked", || is_stuck.load(Ordering::SeqCst).then_some(()));
 
     let leadership = group.at(new).leadership();
     let elected = group.at(new).status_when(|status| status.state == State::Leader);
@@ -29,19 +29,19 @@ fn leadership_waits_until_earlier_terms_are_applied() {
                 .transfer_leadership(Some(new.into())),
         )
     };
-    until("it is elected", || {
+    until("the new leader is elected", || {
         elect();
         elected.is_ready().then_some(())
     });
     assert!(!leadership.is_ready());
 
     stuck.store(false, Ordering::SeqCst);
-    until("it is ready", || {
+    until("the leadership is ready", || {
         elect();
         leadership.is_ready().then_some(())
     });
     let seen = outcome(group.at(new).read_stale(|journal| journal.commands.len()));
-    assert_eq!(seen.expect("it runs").value, 1);
+    assert_eq!(seen.expect("read should succeed").value, 1);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn deposed_leader_is_notified_and_fenced() {
             .at(old)
             .status_when(move |status| status.term > term && status.leader.is_some())
     };
-    outcome(knows_successor).expect("it runs");
+    outcome(knows_successor).expect("replica should be running");
 
     let late = outcome(leadership.propose("late".into()));
     assert!(
@@ -83,10 +83,10 @@ fn deposed_leader_is_notified_and_fenced() {
 #[test]
 fn stop_ends_leadership_with_its_reason() {
     let group = Group::new(1);
-    let leadership = outcome(group.at(1).leadership()).expect("it is elected");
+    let leadership = outcome(group.at(1).leadership()).expect("replica should be elected");
     let lost = leadership.lost();
     assert!(!lost.is_ready());
-    outcome(group.at(1).stop()).expect("nothing failed");
+    outcome(group.at(1).stop()).expect("replica should stop cleanly");
     assert_eq!(outcome(lost), Err(StopReason::Requested));
     let again = outcome(group.at(1).leadership());
     assert_eq!(again.err(), Some(StopReason::Requested));

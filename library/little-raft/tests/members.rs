@@ -18,7 +18,7 @@ use little_raft::status::State;
 fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = Replica::builder(id).members(members.to_vec());
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
-    builder.start(Journal::default).expect("it starts")
+    builder.start(Journal::default).expect("replica should start")
 }
 
 fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
@@ -26,11 +26,11 @@ fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
         .members(members.to_vec())
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
-    builder.start(Journal::default).expect("it starts")
+    builder.start(Journal::default).expect("replica should start")
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("it is read")
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
 }
 
 fn voters(replica: &Replica<Journal>) -> Vec<u64> {
@@ -46,8 +46,8 @@ fn leader(group: &[&Replica<Journal>]) -> ReplicaId {
     })
 }
 
-/// Five initial members are replaced by five new replicas, one by one, under load. In the end no member knows an
-/// initial member.
+/// Five initial members are replaced by five new replicas, one at a time, under load. No initial
+/// member remains at the end.
 #[test]
 fn a_group_is_rolled_to_new_replicas_under_load() {
     const COUNT: usize = 5;
@@ -71,9 +71,9 @@ fn a_group_is_rolled_to_new_replicas_under_load() {
     for old in 1..=COUNT {
         let (new, at) = &everybody[old + COUNT - 1];
         let another = MemberChange::new().add(*new, at.clone());
-        outcome(group[1].change_members(another)).expect("it joins");
+        outcome(group[1].change_members(another)).expect("replica should be added");
         let away = MemberChange::new().remove(old as u64);
-        let left = outcome(group[COUNT].change_members(away)).expect("it leaves");
+        let left = outcome(group[COUNT].change_members(away)).expect("removal should succeed");
         assert!(left.member(ReplicaId(old as u64)).is_none());
         let gone = group.remove(0);
         let reason = until("the removed replica stops", || gone.status().stopped);
@@ -85,11 +85,11 @@ fn a_group_is_rolled_to_new_replicas_under_load() {
         }
     }
     stop.store(true, Ordering::Relaxed);
-    let acknowledged = load.join().expect("no panic");
+    let acknowledged = load.join().expect("thread should not panic");
     assert!(acknowledged.len() > 10, "{} commands", acknowledged.len());
     let ids: Vec<u64> = everybody[COUNT..].iter().map(|(id, _)| *id).collect();
     for replica in &group {
-        until("all vote", || (voters(replica) == ids).then_some(()));
+        until("all new members are voters", || (voters(replica) == ids).then_some(()));
         let mut there = commands(replica);
         let count = there.len();
         there.sort();
@@ -99,13 +99,14 @@ fn a_group_is_rolled_to_new_replicas_under_load() {
                 .all(|command| there.binary_search(command).is_ok())
         );
         there.dedup();
-        assert_eq!(there.len(), count, "applied twice");
+        assert_eq!(there.len(), count, "a command was applied twice");
     }
-    // The replicas have stored their identity and their cluster, so they restart without an initial member.
+    // The replicas have stored their identity and their cluster, so they can restart without any
+    // initial member.
     common::stop(group);
     let group: Vec<_> = ids.iter().map(|id| join(*id, &members, &dir.0)).collect();
     assert_eq!(voters(&group[0]), ids);
-    outcome(group[0].propose("on".into())).expect("the group goes on");
+    outcome(group[0].propose("on".into())).expect("cluster should accept writes");
 }
 
 /// Proposes commands until `stop` is set. Returns the acknowledged ones.
@@ -132,9 +133,9 @@ fn a_leader_that_removes_itself_hands_over_and_stops() {
     let removed = group
         .at(leader)
         .change_members(MemberChange::new().remove(leader));
-    let left = outcome(removed).expect("it leaves");
+    let left = outcome(removed).expect("removal should succeed");
     assert_eq!(left.members.len(), 2);
-    let reason = until("it stops", || group.at(leader).status().stopped);
+    let reason = until("the removed leader stops", || group.at(leader).status().stopped);
     assert_eq!(reason, StopReason::Removed);
     assert!(!reason.is_failure());
     assert_eq!(
@@ -142,19 +143,19 @@ fn a_leader_that_removes_itself_hands_over_and_stops() {
         Err(ProposeError::Stopped)
     );
     let other = if leader == 1 { 2 } else { 1 };
-    // A proposal that is forwarded to the old leader while it stops has no known outcome.
-    until("it follows another", || {
+    // A proposal that is forwarded to the old leader while it stops has an unknown outcome.
+    until("there is a new leader", || {
         let followed = group.at(other).status().leader;
         followed.filter(|id| id.0 != leader)
     });
-    outcome(group.at(other).propose("on".into())).expect("the others go on");
+    outcome(group.at(other).propose("on".into())).expect("cluster should accept writes");
 }
 
 #[test]
 fn what_cant_be_changed_is_refused_with_the_reason() {
     let group = Group::new(3);
     let (leader, follower) = (group.leader(), group.follower());
-    outcome(group.at(leader).propose("x".into())).expect("it leads");
+    outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
     let version = until("the data directories are bound", || {
         let status = group.at(follower).status();
         let bound = status.members.iter().all(|member| member.directory_id.is_some());
@@ -166,25 +167,25 @@ fn what_cant_be_changed_is_refused_with_the_reason() {
         election: Duration::from_secs(1),
     };
     let refused = [
-        (soon().remove(9), "replica 9 is no member"),
-        (soon().add(3, "other"), "replica 3 is a member already"),
+        (soon().remove(9), "replica 9 is not a member"),
+        (soon().add(3, "other"), "replica 3 is already a member"),
         (
             soon().remove(1).remove(2).remove(3),
-            "nobody would be left to vote",
+            "no voter would remain",
         ),
-        (soon().promote(8), "replica 8 is no member"),
+        (soon().promote(8), "replica 8 is not a member"),
         (
             soon().remove(3).expecting(version + 7),
-            &format!("at version {version}, not at {}", version + 7),
+            &format!("at version {version}, expected {}", version + 7),
         ),
         (soon().add(7, ""), "is the address of replica 1"),
     ];
-    let rejected = outcome(group.at(1).set_timing(alike)).expect_err("it is invalid");
+    let rejected = outcome(group.at(1).set_timing(alike)).expect_err("timing should be rejected");
     assert!(rejected.to_string().contains("heartbeat 1s"), "{rejected}");
     for (change, text) in refused {
         for id in [leader, follower] {
             let error = outcome(group.at(id).change_members(change.clone()));
-            let error = error.expect_err("it can't be done");
+            let error = error.expect_err("change should be rejected");
             assert!(error.to_string().contains(text), "{error}");
             assert!(error.to_string().contains("nothing was changed"), "{error}");
         }
@@ -197,13 +198,13 @@ fn leadership_returns_to_the_preferred_and_timing_is_one_for_all() {
     let mut group = Group::new(3);
     let (leader, preferred) = (group.leader(), group.follower());
     let prefer = MemberChange::new().set_priority(preferred, 5);
-    outcome(group.at(leader).change_members(prefer)).expect("it is changed");
-    until("it leads", || (group.leader() == preferred).then_some(()));
+    outcome(group.at(leader).change_members(prefer)).expect("change should succeed");
+    until("the preferred member is the leader", || (group.leader() == preferred).then_some(()));
     group.kill(preferred);
     let other = group.leader();
-    outcome(group.at(other).propose("x".into())).expect("the others go on");
+    outcome(group.at(other).propose("x".into())).expect("cluster should accept writes");
     group.start(preferred);
-    until("it leads again", || {
+    until("the preferred member is the leader again", || {
         let status = group.at(preferred).status();
         (status.state == State::Leader).then_some(())
     });
@@ -211,34 +212,35 @@ fn leadership_returns_to_the_preferred_and_timing_is_one_for_all() {
         heartbeat: Duration::from_millis(70),
         election: Duration::from_millis(900),
     };
-    let changed = outcome(group.at(other).set_timing(slow)).expect("it is changed");
+    let changed = outcome(group.at(other).set_timing(slow)).expect("change should succeed");
     assert_eq!(changed.timing, Some(slow));
     for replica in group.running() {
         let uses_it = || (replica.status().timing == slow).then_some(());
-        until("all use it", uses_it);
+        until("all replicas use the new timing", uses_it);
     }
 }
 
-/// The moved replica still gets the original list of initial members, since that list identifies the group.
+/// The moved replica still uses the original list of initial members, because it identifies the
+/// cluster.
 #[test]
 fn an_initial_member_moves_to_another_address() {
     let dir = Dir::new("moved");
     let mut initial_members = members(4);
     let (_, there) = initial_members
         .pop()
-        .expect("one more than the initial members");
+        .expect("member list should not be empty");
     let bootstrap = |id: &u64| bootstrap(*id, &initial_members, &dir.0);
     let [first, second, third] = [1, 2, 3].map(|id| bootstrap(&id));
     leader(&[&first, &second, &third]);
     stop([third]);
     let change = MemberChange::new().set_address(3, &there);
-    outcome(first.change_members(change)).expect("two are a majority");
-    outcome(second.propose("x".into())).expect("it goes on");
+    outcome(first.change_members(change)).expect("a majority should be up");
+    outcome(second.propose("x".into())).expect("proposal should succeed");
     let third = Replica::builder(3)
         .members(initial_members.clone())
         .listen(&there);
     let third = third.data_dir(dir.0.join("3")).timing(timing());
-    let third = third.start(Journal::default).expect("it starts");
+    let third = third.start(Journal::default).expect("replica should start");
     assert_eq!(commands(&third), ["x"]);
 }
 
@@ -250,23 +252,23 @@ fn a_leader_that_stops_hands_over_first() {
     };
     let mut group = Group::new(3);
     let leader = group.leader();
-    outcome(group.at(leader).set_timing(slow)).expect("it is changed");
+    outcome(group.at(leader).set_timing(slow)).expect("change should succeed");
     let begun = Instant::now();
     group.kill(leader);
     let successor = group.leader();
     assert_ne!(successor, leader);
-    outcome(group.at(successor).propose("on".into())).expect("it leads");
+    outcome(group.at(successor).propose("on".into())).expect("proposal should succeed");
     let took = begun.elapsed();
-    assert!(took < slow.election, "an election takes as long: {took:?}");
+    assert!(took < slow.election, "the transfer was as slow as an election: {took:?}");
 }
 
-/// A caller that adds a member before starting it can't wait until the member votes.
+/// A caller that adds a member before starting it cannot wait for the promotion.
 #[test]
 fn an_addition_can_end_once_it_is_committed() {
     let group = Group::new(3);
     let change = MemberChange::new().add(4, "nobody").once_committed();
-    let joined = outcome(group.at(group.follower()).change_members(change)).expect("it joins");
-    let member = joined.member(ReplicaId(4)).expect("it is a member");
+    let joined = outcome(group.at(group.follower()).change_members(change)).expect("replica should be added");
+    let member = joined.member(ReplicaId(4)).expect("replica should be a member");
     assert!(member.promote_when_caught_up);
     assert!(!joined.is_voter(ReplicaId(4)));
 }

@@ -1,4 +1,4 @@
-//! Groups in one process, with storage in memory.
+//! Single-process clusters with in-memory storage.
 #![allow(missing_docs)]
 
 mod common;
@@ -17,13 +17,13 @@ fn what_is_proposed_on_any_replica_is_read_on_every_replica() {
     let group = Group::new(3);
     for id in 1..=3 {
         let length =
-            outcome(group.at(id).propose(format!("from {id}").into())).expect("it is applied");
+            outcome(group.at(id).propose(format!("from {id}").into())).expect("proposal should succeed");
         assert_eq!(length as u64, id);
     }
     for id in 1..=3 {
         let commands = outcome(group.at(id).read(|journal| journal.commands.clone()));
         assert_eq!(
-            commands.expect("it is read"),
+            commands.expect("read should succeed"),
             ["from 1", "from 2", "from 3"]
         );
     }
@@ -46,7 +46,7 @@ fn the_group_goes_on_without_its_leader_and_takes_it_back() {
     assert_eq!(outcome(group.at(other).propose("without".into())), Ok(2));
     group.start(leader);
     let commands = outcome(group.at(leader).read(|journal| journal.commands.clone()));
-    assert_eq!(commands.expect("it is read"), ["before", "without"]);
+    assert_eq!(commands.expect("read should succeed"), ["before", "without"]);
 }
 
 #[test]
@@ -135,13 +135,13 @@ fn leadership_is_handed_over_and_watched() {
         let status = outcome(group.at(leader).status_when(move |status| status.revision > seen));
         status.inspect(|status| seen = status.revision)
     };
-    let first = next().expect("it runs");
+    let first = next().expect("replica should be running");
     assert_eq!(first.id.0, leader);
     let to = group.follower();
     let asked = group.at(leader).transfer_leadership(Some(to.into()));
     assert_eq!(outcome(asked), Ok(to.into()));
     let seen = loop {
-        let status = next().expect("it runs");
+        let status = next().expect("replica should be running");
         if status.leader == Some(to.into()) {
             break status;
         }
@@ -150,7 +150,7 @@ fn leadership_is_handed_over_and_watched() {
     assert_eq!(outcome(group.at(leader).propose("forwarded".into())), Ok(1));
     assert_eq!(outcome(group.at(leader).stop()), Ok(()));
     let last = loop {
-        let status = next().expect("the end is told first");
+        let status = next().expect("final status should be delivered before the error");
         if status.stopped.is_some() {
             break status;
         }
@@ -190,8 +190,8 @@ fn who_does_not_lead_hands_nothing_over_and_says_who_does() {
     for to in [None, Some(ReplicaId(follower)), Some(id)] {
         let error = outcome(group.at(follower).transfer_leadership(to));
         assert_eq!(error, Err(TransferError::NotLeader { leader: Some(id) }));
-        let text = error.expect_err("it does not lead").to_string();
-        assert!(text.contains(&format!("ask replica {id}")), "{text}");
+        let text = error.expect_err("transfer should fail on a follower").to_string();
+        assert!(text.contains(&format!("send the request to replica {id}")), "{text}");
     }
 }
 
@@ -211,7 +211,7 @@ fn timing_changes_while_it_runs() {
         heartbeat: std::time::Duration::from_secs(1),
         election: std::time::Duration::from_secs(30),
     };
-    outcome(group.at(leader).set_timing(slow)).expect("they fit");
+    outcome(group.at(leader).set_timing(slow)).expect("timing should be valid");
     let useless = little_raft::config::Timing {
         heartbeat: slow.election,
         election: slow.heartbeat,
@@ -220,7 +220,7 @@ fn timing_changes_while_it_runs() {
         .at(leader)
         .set_timing(useless)
         .wait()
-        .expect_err("they don't");
+        .expect_err("timing should be rejected");
     assert_eq!(outcome(group.at(leader).propose("on".into())), Ok(1));
 }
 
@@ -237,16 +237,16 @@ fn a_snapshot_takes_the_time_it_is_given() {
     let leader = group.leader();
     let log = group.storages[leader as usize - 1].reader();
     let mut count = 0;
-    // The leader keeps the log for the slow replica for one election timeout.
-    until("the log begins after what it has", || {
+    // The leader retains the log for the lagging replica for one election timeout.
+    until("the log is compacted past the lagging replica", || {
         count += 1;
         let command = format!("{count:0>4000}");
-        outcome(group.at(leader).propose(command.into())).expect("a majority is up");
+        outcome(group.at(leader).propose(command.into())).expect("a majority should be up");
         (count >= 100 && log.entries(10, 10, 1).is_err()).then_some(())
     });
     let begun = Instant::now();
     group.start_with(straggler, Journal::default(), slowly);
-    until("it has caught up", || {
+    until("the replica has caught up", || {
         let restored = outcome(group.at(straggler).read_stale(|journal| journal.commands.len())).ok()?;
         (restored.value >= count).then_some(())
     });

@@ -1,4 +1,4 @@
-//! Replicas that are stopped at unusual moments: while they stop already, or before they have started.
+//! Shutdown edge cases, such as stopping a replica that is already stopping or has not started.
 #![allow(missing_docs)]
 
 mod common;
@@ -14,7 +14,7 @@ use little_raft::cluster::{Inbox, Message, ReplicaId};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Cluster, Replica};
 
-/// A stopping replica still serves the waiting reads, and one of these may stop it again.
+/// A stopping replica still serves pending reads, and one of them may call `stop` again.
 #[test]
 fn a_read_that_stops_a_replica_which_is_stopping_ends() {
     let group = Group::new(1);
@@ -24,23 +24,23 @@ fn a_read_that_stops_a_replica_which_is_stopping_ends() {
     let reader = group.at(1).clone();
     let first = thread::spawn(move || {
         outcome(reader.read_stale(move |_| {
-            begin.send(()).expect("the test waits");
-            may_go.recv().expect("the test goes on");
+            begin.send(()).expect("channel should be open");
+            may_go.recv().expect("channel should be open");
         }))
     });
-    begun.recv().expect("the read begins");
+    begun.recv().expect("channel should be open");
     let replica = group.at(1).clone();
     let second = group.at(1).read_stale(move |_| drop(replica.stop()));
     let replica = group.at(1).clone();
     let stopping = replica.stop();
-    until("it stops", || group.at(1).status().stopped);
-    let_go.send(()).expect("the read waits");
+    until("the replica stops", || group.at(1).status().stopped);
+    let_go.send(()).expect("channel should be open");
     assert_eq!(outcome(stopping), Ok(()));
-    assert!(first.join().expect("no panic").is_ok());
+    assert!(first.join().expect("thread should not panic").is_ok());
     assert!(outcome(second).is_ok());
 }
 
-/// An async runtime of one thread would stand still meanwhile.
+/// Blocking in `drop` would stall a single-threaded async runtime.
 #[test]
 fn dropping_the_last_clone_waits_for_nothing() {
     let mut group = Group::new(1);
@@ -50,10 +50,10 @@ fn dropping_the_last_clone_waits_for_nothing() {
     hangs.store(true, Ordering::SeqCst);
     group.start_with(1, machine, |builder| builder);
     drop(group.at(1).propose("stuck".into()));
-    until("it hangs", || is_stuck.load(Ordering::SeqCst).then_some(()));
+    until("the state machine is blocked", || is_stuck.load(Ordering::SeqCst).then_some(()));
     let stopping = group.at(1).stop();
     drop(group.replicas[0].take());
-    assert!(!stopping.is_ready(), "the command is still applied");
+    assert!(!stopping.is_ready(), "the command should still be running");
 
     hangs.store(false, Ordering::SeqCst);
     assert_eq!(outcome(stopping), Ok(()));
@@ -65,7 +65,7 @@ struct Unstartable;
 
 impl Cluster for Unstartable {
     fn start(&mut self, _: Inbox) -> io::Result<()> {
-        panic!("told to")
+        panic!("injected panic")
     }
     fn send(&self, _: ReplicaId, _: Box<Message>) {}
     fn max_message_bytes(&self) -> usize {
@@ -81,6 +81,6 @@ fn a_cluster_that_panics_at_the_start_reaches_its_caller() {
         .storage(MemoryStorage::new())
         .cluster(Unstartable);
     let started = catch_unwind(AssertUnwindSafe(|| builder.start(Journal::default)));
-    let panic = started.expect_err("nobody has caught it");
-    assert_eq!(panic.downcast_ref(), Some(&"told to"));
+    let panic = started.expect_err("panic should propagate");
+    assert_eq!(panic.downcast_ref(), Some(&"injected panic"));
 }

@@ -1,4 +1,4 @@
-//! Operations that spare a program its own loops and threads.
+//! Built-in retries, timeouts, on-demand snapshots and timers.
 #![allow(missing_docs)]
 
 mod common;
@@ -20,7 +20,7 @@ fn within(time: Duration) -> ProposeOptions {
     ProposeOptions::new().within(time)
 }
 
-/// Each leader is cut off while commands are under way. Each of them counts once.
+/// Each leader is partitioned while commands are in flight. Every command is applied exactly once.
 #[test]
 fn a_command_is_proposed_until_its_outcome_is_known() {
     let group = Group::new(3);
@@ -34,21 +34,21 @@ fn a_command_is_proposed_until_its_outcome_is_known() {
         });
         let proposed: Vec<_> = proposed.collect();
         group.hub.isolate(leader);
-        // Those at the cut off replica go on once it is back.
+        // Commands on the partitioned replica resume once it reconnects.
         let elected = move |status: &Status| status.leader.is_some_and(|id| id.0 != leader);
         let other = group.at(1 + leader % 3);
-        outcome(other.status_when(elected)).expect("the others go on");
+        outcome(other.status_when(elected)).expect("the others should elect a leader");
         group.hub.heal();
         for pending in proposed {
-            outcome(pending).expect("its outcome gets known");
+            outcome(pending).expect("proposal should eventually succeed");
         }
     }
     let read = group.at(1).read(|journal| journal.commands.clone());
-    let mut commands = outcome(read).expect("it is read");
+    let mut commands = outcome(read).expect("read should succeed");
     commands.sort();
     assert_eq!(commands.len(), 5 * 30);
     commands.dedup();
-    assert_eq!(commands.len(), 5 * 30, "one was applied twice");
+    assert_eq!(commands.len(), 5 * 30, "a command was applied twice");
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_command_without_a_leader_is_given_up_in_time() {
     let group = Group::new(3);
     let leader = group.leader();
     let first = outcome(group.at(leader).propose_with("first".into(), within(BOUND)))
-        .expect("it is applied");
+        .expect("proposal should succeed");
     assert_eq!(first.response, 1);
     let status = outcome(
         group
@@ -70,10 +70,10 @@ fn a_command_without_a_leader_is_given_up_in_time() {
     assert_eq!(
         lost,
         Err(ProposeError::Unknown(UnknownCause::TimeLimit)),
-        "it is in the log"
+        "the entry is already in the log"
     );
     let alone = |status: &Status| status.leader.is_none();
-    outcome(group.at(leader).status_when(alone)).expect("it steps down");
+    outcome(group.at(leader).status_when(alone)).expect("leader should step down");
     let none = outcome(group.at(leader).propose_with("none".into(), within(soon)));
     assert_eq!(none, Err(ProposeError::NoLeader));
 }
@@ -84,12 +84,12 @@ fn a_replica_that_stops_ends_all_waits() {
     let alone = Replica::builder(1).members([(1, ""), (2, "")]);
     let alone = alone.storage(MemoryStorage::new()).timing(timing());
     let replica = alone.cluster(MemoryCluster::new().link(1));
-    let replica = replica.start(Journal::default).expect("it starts");
+    let replica = replica.start(Journal::default).expect("replica should start");
     let proposed = replica.propose_with("x".into(), within(BOUND));
     let never = replica.status_when(|status| status.leader.is_some());
-    outcome(replica.stop()).expect("nothing has failed");
+    outcome(replica.stop()).expect("replica should stop cleanly");
     assert_eq!(outcome(proposed), Err(ProposeError::Stopped));
-    outcome(never).expect_err("the status won't change again");
+    outcome(never).expect_err("waiting for a status should fail after the stop");
 }
 
 #[test]
@@ -98,10 +98,10 @@ fn a_snapshot_is_taken_on_request() {
     let mut index = 0;
     for count in 1..=3 {
         let applied =
-            outcome(group.at(1).propose_with("x".into(), within(BOUND))).expect("it is applied");
+            outcome(group.at(1).propose_with("x".into(), within(BOUND))).expect("proposal should succeed");
         let snapshots = [(); 2].map(|()| group.at(1).take_snapshot());
         for snapshot in snapshots {
-            let taken = outcome(snapshot).expect("it is taken");
+            let taken = outcome(snapshot).expect("snapshot should succeed");
             assert!(taken >= applied.index && taken > index);
         }
         index = applied.index;
@@ -111,12 +111,12 @@ fn a_snapshot_is_taken_on_request() {
         assert_eq!(
             outcome(taken),
             Ok(count),
-            "nothing has changed for a second one"
+            "an unchanged state should not need a second snapshot"
         );
     }
 }
 
-/// Alarms that ring once each. All replicas must note the same times.
+/// A state machine with one-shot alarms. All replicas must record the same times.
 #[derive(Default)]
 struct Alarms {
     set: Vec<u64>,
@@ -132,7 +132,7 @@ impl RawStateMachine for Alarms {
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
-        let millis: u64 = String::from_utf8_lossy(&command).parse().expect("a number");
+        let millis: u64 = String::from_utf8_lossy(&command).parse().expect("command should be a number");
         let at = to_unix_nanos(context.time) + millis * 1_000_000;
         self.set.push(at);
         self.set.sort();
@@ -151,14 +151,14 @@ impl RawStateMachine for Alarms {
         self.rung.extend(due.map(|at| (at, now)));
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
-        Err(io::Error::other("the test needs none"))
+        Err(io::Error::other("this test does not use snapshots"))
     }
     fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
-        Err(io::Error::other("the test needs none"))
+        Err(io::Error::other("this test does not use snapshots"))
     }
 }
 
-/// The leader that was to ring the second alarm is cut off before.
+/// The leader is partitioned before the second alarm is due.
 #[test]
 fn a_state_machine_is_woken_at_its_time_on_all_replicas_alike() {
     let _bound = Bound::new();
@@ -167,21 +167,21 @@ fn a_state_machine_is_woken_at_its_time_on_all_replicas_alike() {
         let replica = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
         let replica = replica.storage(MemoryStorage::new()).timing(timing());
         let replica = replica.cluster(hub.link(id)).start(Alarms::default);
-        replica.expect("it starts")
+        replica.expect("replica should start")
     });
     let mut set = Vec::new();
     for millis in ["50", "700", "710"] {
-        set.push(outcome(replicas[0].propose(millis.into())).expect("it is set"));
+        set.push(outcome(replicas[0].propose(millis.into())).expect("proposal should succeed"));
     }
     let rung = |at: usize, count: usize| {
-        until("the alarms ring", || {
+        until("the alarms fire", || {
             let read = outcome(replicas[at].read_stale(|alarms| alarms.rung.clone()));
-            let rung = read.expect("it is read").value;
+            let rung = read.expect("read should succeed").value;
             (rung.len() == count).then_some(rung)
         })
     };
     let first = rung(0, 1);
-    let leader = replicas[0].status().leader.expect("it has one").0;
+    let leader = replicas[0].status().leader.expect("leader should be known").0;
     hub.isolate(leader);
     let others = (0..3).filter(|at| *at as u64 + 1 != leader);
     let rung_there: Vec<_> = others.map(|at| rung(at, 3)).collect();
@@ -189,6 +189,6 @@ fn a_state_machine_is_woken_at_its_time_on_all_replicas_alike() {
     let all = rung(leader as usize - 1, 3);
     assert!(rung_there.iter().all(|times| *times == all) && all[0] == first[0]);
     for ((at, rang), set) in all.into_iter().zip(set) {
-        assert!(at == set && rang >= at, "{at} rang at {rang}");
+        assert!(at == set && rang >= at, "the alarm for {at} fired at {rang}");
     }
 }

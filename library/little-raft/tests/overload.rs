@@ -23,7 +23,7 @@ use little_raft::status::Event;
 use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Context, Replica};
 
-/// A state machine whose clones share their switches and counters.
+/// A state machine whose clones share their flags and counters.
 #[derive(Clone, Default)]
 struct Slow {
     cost: Duration,
@@ -116,7 +116,7 @@ fn builder<M: RawStateMachine>(hub: &MemoryCluster, id: u64, size: u64) -> Build
 
 fn start(builder: Builder<Slow>, machine: &Slow) -> Replica<Slow> {
     let machine = machine.clone();
-    builder.start(move || machine.clone()).expect("it starts")
+    builder.start(move || machine.clone()).expect("replica should start")
 }
 
 fn single(machine: &Slow) -> Replica<Slow> {
@@ -142,15 +142,15 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
     });
 
     let stopped = replica.stop();
-    outcome(replica.status_when(|status| status.stopped.is_some())).expect("it stops");
+    outcome(replica.status_when(|status| status.stopped.is_some())).expect("replica should stop");
     let before = machine.applied.load(SeqCst);
     assert_eq!(outcome(stopped), Ok(()));
-    // The state machine's own time is measured, which a loaded host does not inflate.
+    // Measure the state machine's own time, which a loaded host does not inflate.
     let delay = machine.cost * (machine.applied.load(SeqCst) - before) as u32;
     assert!(delay < Duration::from_secs(1), "{delay:?}");
     assert!(backlog.iter().all(little_raft::Pending::is_ready));
-    let last = backlog.pop().expect("there are proposals").wait();
-    let error = last.expect_err("it was not applied");
+    let last = backlog.pop().expect("backlog should not be empty").wait();
+    let error = last.expect_err("last proposal should not be applied");
     let unknown = ProposeError::Unknown(UnknownCause::Stopped);
     assert!([unknown, ProposeError::Busy].contains(&error), "{error}");
 }
@@ -164,7 +164,7 @@ fn hung_leader_transfers_leadership_and_reports_why() {
         let observer = move |event: &Event| {
             if let Event::ApplyStalled { successor, .. } = event {
                 let report = (id, *successor, event.to_string());
-                reports.lock().expect("no panic").push(report);
+                reports.lock().expect("lock should not be poisoned").push(report);
             }
         };
         let builder = builder(&hub, id, 3).observer(observer);
@@ -174,9 +174,10 @@ fn hung_leader_transfers_leadership_and_reports_why() {
     until("a command is applied", || {
         outcome(replicas[1].propose(Bytes::new())).ok()
     });
-    // A loaded host may cause elections, so replica 1 is made the leader until it reports.
+    // A loaded host may cause elections, so keep making replica 1 the leader until it reports the
+    // stall.
     let (id, successor, text) = until("the stall is reported", || {
-        let report = reports.lock().expect("no panic").pop();
+        let report = reports.lock().expect("lock should not be poisoned").pop();
         for replica in replicas[1..].iter().filter(|_| report.is_none()) {
             drop(replica.transfer_leadership(Some(replicas[0].id())));
         }
@@ -188,7 +189,7 @@ fn hung_leader_transfers_leadership_and_reports_why() {
         "{text}"
     );
     let has_other_leader = replicas[0].status_when(|status| status.leader.is_some_and(|id| id != status.id));
-    outcome(has_other_leader).expect("it is running");
+    outcome(has_other_leader).expect("replica should be running");
     machines[0].is_hung.store(false, SeqCst);
     stop(replicas);
 }
@@ -198,7 +199,7 @@ fn stop_cancels_saving_a_snapshot() {
     let machine = Slow::default();
     machine.has_endless_snapshot.store(true, SeqCst);
     let replica = single(&machine);
-    outcome(replica.propose(Bytes::new())).expect("it is applied");
+    outcome(replica.propose(Bytes::new())).expect("proposal should succeed");
     let snapshot = replica.take_snapshot();
     until("the snapshot is being written", || {
         machine.is_writing_snapshot.load(SeqCst).then_some(())
@@ -216,7 +217,7 @@ fn stop_cancels_sending_a_snapshot() {
         builder(&hub, id, 3)
             .options(|options| (options.snapshot_entries, options.retained_entries) = (1, Some(0)))
             .start_any(move || Streaming(machine.clone(), Default::default()))
-            .expect("it starts")
+            .expect("replica should start")
     });
     let propose = || {
         until("a command is applied", || {
@@ -254,17 +255,17 @@ fn concurrent_waiters_receive_the_final_status() {
         let mut entered = Some(entered);
         other.status_when(move |status| {
             if let Some(entered) = entered.take() {
-                entered.send(()).expect("the test waits");
-                may_resume.recv().expect("the test resumes this thread");
+                entered.send(()).expect("channel should be open");
+                may_resume.recv().expect("channel should be open");
             }
             status.stopped.is_some()
         })
     });
-    has_entered.recv().expect("the condition runs");
+    has_entered.recv().expect("channel should be open");
     assert_eq!(outcome(replica.stop()), Ok(()));
-    resume.send(()).expect("the condition waits");
-    for waiter in [first, second.join().expect("no panic")] {
-        let status = outcome(waiter).expect("the condition holds");
+    resume.send(()).expect("channel should be open");
+    for waiter in [first, second.join().expect("thread should not panic")] {
+        let status = outcome(waiter).expect("condition should hold");
         assert_eq!(status.stopped, Some(StopReason::Requested));
     }
 }
@@ -277,7 +278,7 @@ fn timeouts_that_no_cluster_can_meet_are_rejected() {
             heartbeat: Duration::from_micros(heartbeat),
             election: Duration::from_micros(election),
         };
-        let error = outcome(group.at(1).set_timing(timing)).expect_err("it is too short");
+        let error = outcome(group.at(1).set_timing(timing)).expect_err("timing should be rejected");
         assert!(error.to_string().contains("at least 10ms"), "{error}");
         let builder = builder(&MemoryCluster::new(), 1, 1).timing(timing);
         let started = builder.start(Slow::default);
@@ -315,13 +316,13 @@ fn stop_cancels_verifying_a_typed_snapshot() {
     let large = || Large(vec![Part("x".repeat(1_000)); PARTS]);
     let replica = builder(&MemoryCluster::new(), 1, 1)
         .start(large)
-        .expect("it starts");
-    outcome(replica.propose(())).expect("it is applied");
+        .expect("replica should start");
+    outcome(replica.propose(())).expect("proposal should succeed");
     let snapshot = replica.take_snapshot();
-    until("it is verified", || {
+    until("verification has started", || {
         (DECODED.load(Ordering::SeqCst) > 0).then_some(())
     });
-    outcome(replica.stop()).expect("nothing failed");
+    outcome(replica.stop()).expect("replica should stop cleanly");
     assert!(outcome(snapshot).is_err());
     assert!(DECODED.load(Ordering::SeqCst) < PARTS);
 }

@@ -1,4 +1,4 @@
-//! A storage of one's own, which forgets or confuses parts of what it restores.
+//! Custom storages that omit or corrupt parts of the restored state.
 #![allow(missing_docs)]
 
 mod common;
@@ -14,7 +14,7 @@ use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, Restored, SnapshotFiles, Space, Storage, Write,
 };
 
-/// A storage that restores its state as `change` alters it.
+/// A storage that passes its restored state through `change`.
 struct Changed {
     storage: MemoryStorage,
     change: fn(&mut Opened),
@@ -54,7 +54,7 @@ fn start(storage: &MemoryStorage, change: fn(&mut Opened)) -> Result<Replica<Jou
 fn a_new_storage_restores_nothing_and_its_initial_members_elect_a_leader() {
     let _bound = Bound::new();
     let first = |opened: &mut Opened| opened.restored = Restored::default();
-    let replica = start(&MemoryStorage::new(), first).expect("it starts");
+    let replica = start(&MemoryStorage::new(), first).expect("replica should start");
     assert_eq!(outcome(replica.propose("first".into())), Ok(1));
 }
 
@@ -62,7 +62,7 @@ fn a_new_storage_restores_nothing_and_its_initial_members_elect_a_leader() {
 fn a_storage_that_contradicts_itself_is_refused_and_the_part_is_named() {
     let _bound = Bound::new();
     let storage = MemoryStorage::new();
-    let replica = start(&storage, |_| {}).expect("it starts");
+    let replica = start(&storage, |_| {}).expect("replica should start");
     for count in 1..=5 {
         assert_eq!(outcome(replica.propose("more".into())), Ok(count));
     }
@@ -99,11 +99,11 @@ fn a_storage_that_contradicts_itself_is_refused_and_the_part_is_named() {
             other => panic!("{wrong}: {other:?}"),
         }
     }
-    let replica = start(&storage, |_| {}).expect("nothing has changed");
+    let replica = start(&storage, |_| {}).expect("failed starts should not change the storage");
     assert_eq!(outcome(replica.propose("more".into())), Ok(6));
 }
 
-/// A storage that gives out the same snapshots each time, so that their owners can be counted.
+/// A storage that always returns the same snapshot store, so that references to it can be counted.
 struct Counted(MemoryStorage, Arc<dyn SnapshotFiles>);
 
 impl Storage for Counted {
@@ -124,7 +124,7 @@ impl Storage for Counted {
     }
 }
 
-/// A database can be opened only once at a time.
+/// This matters because a database can typically be opened only once at a time.
 #[test]
 fn a_replica_that_has_stopped_keeps_no_part_of_its_storage() {
     let _bound = Bound::new();
@@ -135,8 +135,8 @@ fn a_replica_that_has_stopped_keeps_no_part_of_its_storage() {
         .storage(Counted(storage, snapshots.clone()))
         .cluster(MemoryCluster::new().link(1))
         .start(Journal::default)
-        .expect("it starts");
+        .expect("replica should start");
     assert_eq!(outcome(replica.propose("first".into())), Ok(1));
-    replica.stop().wait().expect("it stops in order");
+    replica.stop().wait().expect("replica should stop cleanly");
     assert_eq!(Arc::strong_count(&snapshots), 1);
 }

@@ -1,4 +1,4 @@
-//! A partly received snapshot survives a restart of the built-in storage.
+//! A partially received snapshot survives a restart of the built-in storage.
 
 use little_raft::cluster::{ReplicaId, Witness};
 use little_raft::internals::WalStorage;
@@ -14,7 +14,7 @@ const NEXT_LEADER: ReplicaId = ReplicaId(3);
 fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
     match store.run::<Witness>(FileWork::Piece(from, piece.into())) {
         EngineInput::PieceStored(stored) => stored.reply.outcome,
-        _ => panic!("a piece was to be stored"),
+        _ => panic!("expected the chunk to be stored"),
     }
 }
 
@@ -22,19 +22,19 @@ fn whole(state: &str) -> Vec<u8> {
     let (mut stream, view) = (Vec::new(), state.as_bytes().to_vec());
     let sessions = Bytes::new();
     let written = FullSnapshot { sessions, view }.write_to(&mut stream);
-    written.expect("memory takes it");
+    written.expect("writing to memory should succeed");
     stream
 }
 
 fn kept(stream: &[u8]) -> Content {
-    let trailer = stream.last_chunk().expect("it has a trailer");
+    let trailer = stream.last_chunk().expect("stream should have a trailer");
     Content::Stored {
         length: stream.len() as u64,
         checksum: u32::from_le_bytes(*trailer),
     }
 }
 
-/// The bytes of `stream` in `range`, as a piece of `content`.
+/// Returns the bytes of `stream` in `range` as a chunk of `content`.
 fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
     InstallSnapshot {
         number: 1,
@@ -58,7 +58,7 @@ fn question(piece: &InstallSnapshot) -> InstallSnapshot {
     }
 }
 
-/// A loss of power may leave anything of it.
+/// A power failure can corrupt a partial snapshot arbitrarily.
 #[test]
 fn partial_snapshot_is_resumed_unless_corrupt() {
     let dir = std::env::temp_dir().join(format!("little-raft-part-{}", std::process::id()));
@@ -78,7 +78,7 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
             initial_members: Vec::new(),
             boot: 0,
         });
-        opened.expect("it opens");
+        opened.expect("storage should open");
         (Files::new(storage.reader(), storage.snapshots()), storage)
     };
     for (rots, expected) in [
@@ -99,17 +99,17 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
         assert_eq!(outcome, SnapshotOutcome::Stored(9));
         assert_eq!(take(&mut store, NEXT_LEADER, rest.clone()), expected);
         let outcome = take(&mut store, NEXT_LEADER, question(&rest));
-        assert_eq!(outcome, SnapshotOutcome::Stored(0), "nothing of it is left");
+        assert_eq!(outcome, SnapshotOutcome::Stored(0), "no partial snapshot should remain");
     }
     let _ = std::fs::remove_dir_all(&dir);
 }
 
 fn rot(dir: &std::path::Path) {
-    let files = std::fs::read_dir(dir.join("snapshots")).expect("it is a directory");
-    let mut files = files.map(|file| file.expect("it can be read").path());
+    let files = std::fs::read_dir(dir.join("snapshots")).expect("directory should be readable");
+    let mut files = files.map(|file| file.expect("directory should be readable").path());
     let part = files.find(|file| file.extension() == Some("part".as_ref()));
-    let part = part.expect("something has arrived");
-    let mut bytes = std::fs::read(&part).expect("it is there");
-    *bytes.last_mut().expect("it is not empty") ^= 1;
-    std::fs::write(part, bytes).expect("it can be written");
+    let part = part.expect("a partial snapshot should exist");
+    let mut bytes = std::fs::read(&part).expect("file should be readable");
+    *bytes.last_mut().expect("file should not be empty") ^= 1;
+    std::fs::write(part, bytes).expect("file should be writable");
 }

@@ -1,4 +1,4 @@
-//! Reads: through the leader, under its lease, by token, and local ones.
+//! Linearizable reads, lease reads, reads at an index and stale reads.
 #![allow(missing_docs)]
 
 mod common;
@@ -16,8 +16,8 @@ use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Cluster};
 use little_raft_core::message::Body;
 
-/// Pitfall 39: a replica must not serve a read as soon as it knows the read index. Its state machine must have applied
-/// that index.
+/// A replica must not serve a read as soon as it has the read index. Its state machine must first
+/// apply that index.
 #[test]
 fn p39_a_read_waits_until_its_own_replica_has_applied() {
     let mut group = Group::new(3);
@@ -33,10 +33,10 @@ fn p39_a_read_waits_until_its_own_replica_has_applied() {
         let bound = status.members.iter().all(|member| member.directory_id.is_some());
         (bound && status.applied == leaders.last).then_some(())
     };
-    until("the leader's own entries are applied", has_all);
-    // A state machine that is known to be slow delays no other replica.
+    until("the leader's internal entries are applied", has_all);
+    // Once a state machine has been detected as slow, it does not delay the other replicas.
     assert_eq!(outcome(group.at(leader).propose("slow".into())), Ok(1));
-    until("it has found itself slow", has_all);
+    until("the slow command is applied", has_all);
     assert_eq!(outcome(group.at(leader).propose("slow".into())), Ok(2));
     for count in 3..=30 {
         assert_eq!(outcome(group.at(leader).propose("more".into())), Ok(count));
@@ -52,7 +52,7 @@ fn a_token_reads_what_was_written_on_any_replica() {
     let group = Group::with(3, soon);
     let (leader, follower) = (group.leader(), group.follower());
     for number in 1..=50 {
-        outcome(group.at(leader).propose(format!("{number}").into())).expect("it is applied");
+        outcome(group.at(leader).propose(format!("{number}").into())).expect("proposal should succeed");
         let token = group.at(leader).status().applied;
         let read = group
             .at(follower)
@@ -81,12 +81,12 @@ fn any_replica_asks_the_leaders_state_machine() {
     assert_eq!(too_long, Err(ReadError::TooLong { bytes, bytes_max }));
 
     group.kill(leader);
-    // The question goes to the dead leader first.
-    let answer = outcome(group.at(follower).ask_leader("who leads")).expect("it is asked again");
+    // The query is first sent to the failed leader.
+    let answer = outcome(group.at(follower).ask_leader("who leads")).expect("query should be retried");
     assert!(!answer.ends_with(format!("in term {term}").as_bytes()));
 }
 
-/// A follower hears of a commit with the next heartbeat, unless it asks.
+/// A follower normally learns the commit index from the next heartbeat, but this read requests it.
 #[test]
 fn a_read_by_token_waits_for_no_heartbeat() {
     let group = Group::new(3);
@@ -96,10 +96,10 @@ fn a_read_by_token_waits_for_no_heartbeat() {
         election: 100 * common::BOUND,
     };
     for replica in group.running() {
-        outcome(replica.set_timing(quiet)).expect("it can work");
+        outcome(replica.set_timing(quiet)).expect("timing should be valid");
     }
     for number in 1..=10 {
-        outcome(group.at(leader).propose("x".into())).expect("it is applied");
+        outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
         let token = group.at(leader).status().applied;
         let read = group
             .at(follower)
@@ -112,28 +112,29 @@ fn a_read_by_token_waits_for_no_heartbeat() {
 fn a_stale_read_says_how_stale_it_may_be() {
     let mut group = Group::new(3);
     let (leader, follower) = (group.leader(), group.follower());
-    outcome(group.at(leader).propose("x".into())).expect("it is applied");
+    outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
     let token = group.at(leader).status().applied;
-    outcome(group.at(follower).read_at_least(token, |_| ())).expect("it is applied there");
+    outcome(group.at(follower).read_at_least(token, |_| ())).expect("follower should apply the write");
     let stale = || outcome(group.at(follower).read_stale(|journal| journal.commands.len()));
-    let fresh = stale().expect("it is read");
+    let fresh = stale().expect("read should succeed");
     assert_eq!(fresh.value, 1);
     assert!(fresh.applied >= token);
     let others = [1, 2, 3].into_iter().filter(|id| *id != follower);
     others.for_each(|id| group.kill(id));
-    let alone = until("it is out of contact", || {
+    let alone = until("the follower is out of contact", || {
         let read = outcome(group.at(follower).read_stale(|journal| journal.commands.len()));
-        let read = read.expect("it is read without anybody");
+        let read = read.expect("stale read should not need a quorum");
         (read.out_of_contact > Duration::from_millis(300)).then_some(read)
     });
     assert_eq!(alone.value, 1);
     group.kill(follower);
     group.start(follower);
-    let restarted = outcome(group.at(follower).read_stale(|_| ())).expect("it is read");
+    let restarted = outcome(group.at(follower).read_stale(|_| ())).expect("read should succeed");
     assert_eq!(restarted.out_of_contact, Duration::MAX);
 }
 
-/// Under a lease the leader skips the round of heartbeats, so silent followers don't delay a read.
+/// With a lease, the leader skips the round of heartbeats, so unresponsive followers do not delay a
+/// read.
 #[test]
 fn a_leader_reads_on_the_word_of_the_others() {
     let (longest, drift) = (Duration::from_secs(2), Duration::from_millis(1));
@@ -153,8 +154,8 @@ fn a_leader_reads_on_the_word_of_the_others() {
         let leader = running.find(|replica| replica.status().state == little_raft::status::State::Leader);
         leader.map(|replica| replica.id().0)
     });
-    outcome(group.at(leader).propose("x".into())).expect("it is applied");
-    until("all have promised", || {
+    outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
+    until("all followers have granted the lease", || {
         let applied = |id| group.at(id).status().applied;
         let all = [1, 2, 3].map(applied);
         (all == [all[0]; 3]).then_some(())
@@ -164,7 +165,7 @@ fn a_leader_reads_on_the_word_of_the_others() {
     let begun = Instant::now();
     let read = outcome(group.at(leader).read(|journal| journal.commands.len()));
     assert_eq!(read, Ok(1), "after {:?}", begun.elapsed());
-    assert!(begun.elapsed() < Duration::from_secs(1), "nobody was asked");
+    assert!(begun.elapsed() < Duration::from_secs(1), "the read should not wait for the followers");
 }
 
 #[test]
@@ -178,7 +179,7 @@ fn a_read_behind_a_command_that_hangs_ends_in_time() {
         |builder: Builder<Journal>| builder.options(|options| options.timeout = Duration::from_millis(500));
     group.start_with(1, machine, soon);
     let stuck = group.at(1).propose("stuck".into());
-    until("it hangs", || is_stuck.load(Ordering::SeqCst).then_some(()));
+    until("the state machine is blocked", || is_stuck.load(Ordering::SeqCst).then_some(()));
     let read = outcome(group.at(1).read(|journal| journal.commands.len()));
     assert_eq!(read, Err(ReadError::MachineBusy));
     assert_eq!(
@@ -189,7 +190,7 @@ fn a_read_behind_a_command_that_hangs_ends_in_time() {
     assert_eq!(outcome(group.at(1).propose("on".into())), Ok(2));
 }
 
-/// A link that drops only the entries for one replica.
+/// A link that drops only the entries sent to one replica.
 struct Starving {
     link: Box<dyn Cluster>,
     starved: Arc<AtomicU64>,
@@ -231,12 +232,12 @@ fn p40_a_read_behind_entries_that_never_come_ends_in_time() {
             .builder(id)
             .cluster(cluster)
             .options(|options| options.timeout = soon);
-        let replica = builder.start(Journal::default).expect("it starts");
+        let replica = builder.start(Journal::default).expect("replica should start");
         group.replicas[id as usize - 1] = Some(replica);
     }
     let (leader, follower) = (group.leader(), group.follower());
     starved.store(follower, Ordering::SeqCst);
-    outcome(group.at(leader).propose("x".into())).expect("a majority has it");
+    outcome(group.at(leader).propose("x".into())).expect("a majority should have the entry");
     let read = outcome(group.at(follower).read(|journal| journal.commands.len()));
     assert!(
         matches!(read, Err(ReadError::NotReached { .. })),

@@ -1,4 +1,4 @@
-//! A group that has permanently lost its majority continues from the survivor, on real disks and sockets.
+//! Quorum-loss recovery from a surviving replica, on real disks and sockets.
 #![allow(missing_docs)]
 
 mod common;
@@ -34,7 +34,7 @@ fn bootstrap<M: RawStateMachine>(id: u64, members: &Members, at: &Dir, machine: 
     builder
         .timing(timing())
         .start_any(common::prepared(machine))
-        .expect("it starts")
+        .expect("replica should start")
 }
 
 fn journal(id: u64, members: &Members, at: &Dir) -> Replica<Journal> {
@@ -42,7 +42,7 @@ fn journal(id: u64, members: &Members, at: &Dir) -> Replica<Journal> {
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("it is read")
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
 }
 
 fn voters<M: RawStateMachine>(replica: &Replica<M>) -> Vec<u64> {
@@ -53,7 +53,7 @@ fn voters<M: RawStateMachine>(replica: &Replica<M>) -> Vec<u64> {
 }
 
 fn leads<M: RawStateMachine>(replica: &Replica<M>) {
-    until("it leads", || {
+    until("the replica is the leader", || {
         (replica.status().state == State::Leader).then_some(())
     });
 }
@@ -67,16 +67,17 @@ struct Refusals(Mutex<Vec<String>>);
 
 impl Handler for Refusals {
     fn deliver(&self, message: Message) {
-        panic!("an unknown peer is sent nothing, not {message:?}");
+        panic!("an unknown peer should receive nothing, but got {message:?}");
     }
     fn unreachable(&self, _: ReplicaId) {}
     fn refused(&self, refusal: Refusal) {
-        let mut refusals = self.0.lock().expect("no panic");
+        let mut refusals = self.0.lock().expect("lock should not be poisoned");
         refusals.push(refusal.to_string());
     }
 }
 
-/// Returns the answer of `survivor` to the handshake of replica 2, which returns with its old data.
+/// Returns the response of `survivor` to a handshake from replica 2, which has returned with its
+/// old data.
 fn told_to_old_member(cluster: u64, survivor: &str) -> String {
     let hello = Hello {
         cluster,
@@ -86,18 +87,18 @@ fn told_to_old_member(cluster: u64, survivor: &str) -> String {
     };
     let refusals = Arc::new(Refusals::default());
     let peers = BTreeMap::from([(ReplicaId(1), survivor.to_owned())]);
-    let listener = Tcp::bind("127.0.0.1:0", Options::default()).expect("a port is free");
+    let listener = Tcp::bind("127.0.0.1:0", Options::default()).expect("a port should be free");
     let tcp = listener.start(hello, peers, refusals.clone());
-    let tcp = tcp.expect("it starts");
-    let said = until("it is refused", || {
-        refusals.0.lock().expect("no panic").first().cloned()
+    let tcp = tcp.expect("transport should start");
+    let said = until("the connection is rejected", || {
+        refusals.0.lock().expect("lock should not be poisoned").first().cloned()
     });
     tcp.stop();
     said
 }
 
-/// Two of three replicas are lost and the third continues alone. The lost replicas return without effect, and a new one
-/// joins.
+/// Two of three replicas are lost, and the third continues alone. The lost replicas return without
+/// affecting it, and a new replica joins.
 #[test]
 fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     let _bound = Bound::new();
@@ -109,47 +110,49 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     for number in 0..70 {
         acknowledged.push(format!("command {number}"));
         let command = acknowledged[number].clone();
-        outcome(group[0].propose(command.into())).expect("it is acknowledged");
+        outcome(group[0].propose(command.into())).expect("proposal should succeed");
     }
     let old_cluster = group[0].status().cluster_id;
-    until("the survivor has it all", || {
+    until("the survivor has all commands", || {
         (commands(&group[0]).len() == 70).then_some(())
     });
     stop(group);
 
     // Inspecting the survivor changes nothing, so it can be repeated.
-    let survivor = inspect_group(dir(&at, 1)).expect("it is looked at");
+    let survivor = inspect_group(dir(&at, 1)).expect("inspection should succeed");
     assert_eq!(inspect_group(dir(&at, 1)).expect("again"), survivor);
     assert_eq!(survivor.replica, ReplicaId(1));
     assert_eq!(survivor.cluster, old_cluster);
     assert_eq!(survivor.membership.voters().count(), 3);
-    assert!(survivor.snapshot.is_some(), "there were enough commands");
+    assert!(survivor.snapshot.is_some(), "the commands should have triggered a snapshot");
     assert!(survivor.last.index > 70 && survivor.committed <= survivor.last.index);
 
     let recovery = accept().first_command("a new age");
-    let recovered = recover_group(dir(&at, 1), &recovery).expect("it is recovered");
+    let recovered = recover_group(dir(&at, 1), &recovery).expect("recovery should succeed");
     acknowledged.push("a new age".into());
     assert_eq!(recovered.survivor, survivor);
     assert_eq!(recovered.member.id, ReplicaId(1));
     assert_ne!(recovered.cluster, old_cluster);
-    // A second recovery changes nothing more.
-    let again = recover_group(dir(&at, 1), &recovery).expect("it was recovered");
+    // Recovery is idempotent.
+    let again = recover_group(dir(&at, 1), &recovery).expect("repeated recovery should succeed");
     assert_eq!(again.cluster, recovered.cluster);
 
-    // The survivor starts with its usual settings and leads alone.
+    // The survivor starts with its usual settings, and becomes the leader of a single-member
+    // cluster.
     let first = journal(1, old, &at);
     leads(&first);
     assert_eq!(first.status().cluster_id, recovered.cluster);
     assert_eq!(commands(&first), acknowledged);
     assert_eq!(voters(&first), [1]);
     assert!(first.status().term > survivor.term);
-    outcome(first.propose("alone".into())).expect("it is acknowledged");
+    outcome(first.propose("alone".into())).expect("proposal should succeed");
     acknowledged.push("alone".into());
 
-    // The old members return and are a majority of the old group. Each side continues by itself.
+    // The old members return and form a majority of the old cluster. The two clusters run
+    // independently.
     let term = first.status().term;
     let back = [journal(2, old, &at), journal(3, old, &at)];
-    outcome(back[0].propose("of the old group".into())).expect("they are a majority of it");
+    outcome(back[0].propose("of the old group".into())).expect("the old members should form a majority");
     let said = told_to_old_member(old_cluster, &old[0].1);
     let expected = format!(
         "it refused us, saying: \"it belongs to cluster {old_cluster:016x}, this replica to {:016x}",
@@ -157,29 +160,29 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     );
     assert!(said.contains(&expected), "{said}");
     assert_eq!(commands(&first), acknowledged);
-    assert_eq!(commands(&back[1]).len(), 71, "nothing of the new group");
+    assert_eq!(commands(&back[1]).len(), 71, "the old cluster should have no writes from the new one");
     assert_eq!((first.status().term, voters(&first)), (term, vec![1]));
     assert_eq!(first.status().stopped, None);
     stop(back);
 
-    // A new member joins as in any group, and so does an old one whose directory was wiped.
+    // A new member can join as usual, and so can an old one whose directory was wiped.
     let mut known = vec![old[0].clone(), everybody[3].clone()];
     let mut joined = Vec::new();
     for id in [4, 2] {
         if id == 2 {
-            fs::remove_dir_all(dir(&at, 2)).expect("it is there");
+            fs::remove_dir_all(dir(&at, 2)).expect("delete should succeed");
             known.push(old[1].clone());
         }
         let builder = Replica::<Journal>::builder(id)
             .members(known.clone())
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
         let builder = builder.data_dir(dir(&at, id)).timing(timing());
-        joined.push(builder.start(Journal::default).expect("it starts"));
+        joined.push(builder.start(Journal::default).expect("replica should start"));
         let address = everybody[id as usize - 1].1.clone();
         let change = MemberChange::new().add(id, address);
-        outcome(first.change_members(change)).expect("it joins");
+        outcome(first.change_members(change)).expect("replica should be added");
     }
-    outcome(joined[0].propose("together".into())).expect("it is acknowledged");
+    outcome(joined[0].propose("together".into())).expect("proposal should succeed");
     acknowledged.push("together".into());
     for replica in &joined {
         assert_eq!(commands(replica), acknowledged);
@@ -193,19 +196,20 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
         .members(known)
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
-    let fourth = builder.start(Journal::default).expect("it starts");
+    let fourth = builder.start(Journal::default).expect("replica should start");
     assert_eq!(commands(&fourth), acknowledged);
     assert_eq!(voters(&first), [1, 2, 4]);
 }
 
-/// The lost replicas may have had the entry, so it counts as committed. The report has announced that.
+/// The lost replicas may have had the entry, so recovery treats it as committed. The inspection
+/// reports it in advance.
 #[test]
 fn what_was_not_committed_yet_counts() {
     let _bound = Bound::new();
     let at = Dir::new("recover-uncommitted");
     let everybody = members(3);
     let mut group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
-    outcome(group[0].propose("sure".into())).expect("it is acknowledged");
+    outcome(group[0].propose("sure".into())).expect("proposal should succeed");
     let leader = until("a leader", || {
         let is_leader = |replica: &Replica<Journal>| replica.status().state == State::Leader;
         group.iter().position(is_leader)
@@ -214,22 +218,22 @@ fn what_was_not_committed_yet_counts() {
     stop(group);
     let before = leader.status().last;
     let pending = leader.propose("perhaps".into());
-    until("it is on disk", || {
+    until("the entry is durable", || {
         (leader.status().durable > before).then_some(())
     });
     let id = leader.id().0;
     stop([leader]);
     drop(pending);
 
-    let survivor = inspect_group(dir(&at, id)).expect("it is looked at");
+    let survivor = inspect_group(dir(&at, id)).expect("inspection should succeed");
     assert!(survivor.last.index > survivor.committed, "{survivor:?}");
-    recover_group(dir(&at, id), &accept()).expect("it is recovered");
+    recover_group(dir(&at, id), &accept()).expect("recovery should succeed");
     let alone = journal(id, &everybody, &at);
     assert_eq!(commands(&alone), ["sure", "perhaps"]);
 }
 
 fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
-    let cluster = inspect_group(dir(at, id)).expect("it is looked at").cluster;
+    let cluster = inspect_group(dir(at, id)).expect("inspection should succeed").cluster;
     let bootstrap = Identity {
         cluster,
         replica: ReplicaId(id),
@@ -238,20 +242,20 @@ fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
         boot: 0,
     };
     let mut storage = WalStorage::new(dir(at, id));
-    let opened = storage.open(&bootstrap).expect("it is opened");
+    let opened = storage.open(&bootstrap).expect("storage should open");
     (storage, opened)
 }
 
-/// Copies the newest snapshot of replica `from` to replica `to`, as if the transfer were the last message. Returns its
-/// position.
+/// Copies the newest snapshot of replica `from` to replica `to`, as if the transfer were the last
+/// message received. Returns its position.
 fn receive(at: &Dir, from: u64, to: u64) -> Position {
     let (sender, opened) = open(at, from);
     let (receiver, _) = open(at, to);
-    let base = opened.snapshots.last().expect("there is one");
-    let mut stream = sender.snapshots().open(base.position).expect("it is there");
-    let mut sink = receiver.snapshots().create(base).expect("there is room");
-    io::copy(&mut stream, &mut sink).expect("there is room");
-    sink.finish().expect("there is room");
+    let base = opened.snapshots.last().expect("a snapshot should exist");
+    let mut stream = sender.snapshots().open(base.position).expect("snapshot should open");
+    let mut sink = receiver.snapshots().create(base).expect("write should succeed");
+    io::copy(&mut stream, &mut sink).expect("write should succeed");
+    sink.finish().expect("write should succeed");
     base.position
 }
 
@@ -262,16 +266,16 @@ fn a_received_snapshot_that_the_log_does_not_reach_is_where_it_goes_on() {
     let at = Dir::new("recover-ahead");
     let everybody = members(3);
     let mut group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
-    outcome(group[0].propose("early".into())).expect("it is acknowledged");
-    until("the third has it", || {
+    outcome(group[0].propose("early".into())).expect("proposal should succeed");
+    until("the third replica has the command", || {
         (commands(&group[2]).len() == 1).then_some(())
     });
     stop(group.pop());
     for number in 0..70 {
-        outcome(group[0].propose(format!("late {number}").into())).expect("it is acknowledged");
+        outcome(group[0].propose(format!("late {number}").into())).expect("proposal should succeed");
     }
     stop(group);
-    let log = inspect_group(dir(&at, 3)).expect("it is looked at").last;
+    let log = inspect_group(dir(&at, 3)).expect("inspection should succeed").last;
     let newer = receive(&at, 1, 3);
     assert!(log.index < newer.index);
     let name = format!(
@@ -280,14 +284,15 @@ fn a_received_snapshot_that_the_log_does_not_reach_is_where_it_goes_on() {
     );
     let received = dir(&at, 3).join(name);
 
-    // A damaged snapshot is refused, since it shows that there was more data than the log contains.
-    let sound = fs::read(&received).expect("it is there");
-    fs::write(&received, &sound[..sound.len() - 1]).expect("it is written");
-    let error = inspect_group(dir(&at, 3)).expect_err("it is refused");
+    // A corrupt snapshot causes an error, because it shows that there was more data than the log
+    // contains.
+    let sound = fs::read(&received).expect("file should be readable");
+    fs::write(&received, &sound[..sound.len() - 1]).expect("write should succeed");
+    let error = inspect_group(dir(&at, 3)).expect_err("inspection should fail");
     assert!(matches!(error, RecoverError::Damaged(_)), "{error}");
-    fs::write(&received, sound).expect("it is written");
+    fs::write(&received, sound).expect("write should succeed");
 
-    let recovered = recover_group(dir(&at, 3), &accept()).expect("it is recovered");
+    let recovered = recover_group(dir(&at, 3), &accept()).expect("recovery should succeed");
     assert_eq!(recovered.survivor.last, newer);
     assert_eq!(recovered.survivor.committed, newer.index);
     let third = journal(3, &everybody, &at);
@@ -296,7 +301,7 @@ fn a_received_snapshot_that_the_log_does_not_reach_is_where_it_goes_on() {
     let there = commands(&third);
     assert_eq!(there[..2], ["early", "late 0"]);
     assert!(there.len() as u64 <= newer.index);
-    outcome(third.propose("on".into())).expect("it is acknowledged");
+    outcome(third.propose("on".into())).expect("proposal should succeed");
     stop([third]);
     let third = journal(3, &everybody, &at);
     assert_eq!(commands(&third), [&there[..], &["on".to_owned()]].concat());
@@ -320,33 +325,34 @@ fn a_durable_machine_goes_on_where_it_was_and_hears_of_its_new_group() {
     let (count, position, _) = disks[2].at();
     assert!(count > 0 && position.index > 0);
 
-    // A state machine position that the log can't continue from is refused before anything is changed.
-    let survivor = inspect_group(dir(&at, 3)).expect("it is looked at");
+    // A state machine position that the log cannot continue from is rejected before anything is
+    // changed.
+    let survivor = inspect_group(dir(&at, 3)).expect("inspection should succeed");
     let beyond = Position::new(survivor.last.index + 5, survivor.last.term);
     let error = recover_group(dir(&at, 3), &accept().machine_at(beyond));
-    let error = error.expect_err("it is refused").to_string();
-    let said = format!("the state machine is at {beyond}, from where this replica's log");
+    let error = error.expect_err("recovery should fail").to_string();
+    let said = format!("the state machine is at {beyond}, which does not match");
     assert!(error.contains(&said), "{error}");
     assert_eq!(inspect_group(dir(&at, 3)).expect("again"), survivor);
 
     let recovery = accept().machine_at(position).first_command("+1");
     for _ in 0..2 {
-        recover_group(dir(&at, 3), &recovery).expect("it is recovered, once");
+        recover_group(dir(&at, 3), &recovery).expect("recovery should be idempotent");
     }
     let third = start(3);
     leads(&third);
-    assert_eq!(outcome(third.propose("+1".into())), Ok(72), "nothing twice");
+    assert_eq!(outcome(third.propose("+1".into())), Ok(72), "no command should be applied twice");
     stop([third]);
     let (count, _, library) = disks[2].at();
     assert_eq!(count, 72);
-    let base = Base::decode(&mut Bytes::clone(&library.0)).expect("it begins with one");
+    let base = Base::decode(&mut Bytes::clone(&library.0)).expect("library state should start with snapshot metadata");
     let ids: Vec<ReplicaId> = base.membership.voters().collect();
     assert_eq!(ids, [ReplicaId(3)]);
 }
 
 fn refusal(at: &Path) -> String {
     let looked = inspect_group(at).map(drop);
-    let error = recover_group(at, &accept()).expect_err("it is refused");
+    let error = recover_group(at, &accept()).expect_err("recovery should fail");
     let said = error.to_string();
     match &looked {
         // These errors apply only to the recovery, not to the inspection.
@@ -365,16 +371,16 @@ fn what_cant_be_recovered_is_named_with_the_reason() {
     let at = Dir::new("recover-refused");
     let everybody = members(3);
     let nothing = refusal(&dir(&at, 9));
-    assert!(nothing.contains("9 holds no replica"), "{nothing}");
-    assert!(!dir(&at, 9).exists(), "looking makes nothing");
+    assert!(nothing.contains("9 contains no replica"), "{nothing}");
+    assert!(!dir(&at, 9).exists(), "inspection should not create the directory");
 
     let alone = journal(1, &everybody[..1], &at);
-    outcome(alone.propose("x".into())).expect("it is acknowledged");
+    outcome(alone.propose("x".into())).expect("proposal should succeed");
     let running = refusal(&dir(&at, 1));
     assert!(running.contains("1 is in use by another"), "{running}");
     stop([alone]);
     let said = refusal(&dir(&at, 1));
-    assert!(said.contains("is the only voter of its group"), "{said}");
+    assert!(said.contains("is already the only voter"), "{said}");
 
     let builder = Replica::<Journal>::builder(2)
         .members(everybody[..2].to_vec())
@@ -382,16 +388,16 @@ fn what_cant_be_recovered_is_named_with_the_reason() {
     let builder = builder
         .data_dir(dir(&at, 2))
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(77));
-    stop([builder.start(Journal::default).expect("it starts")]);
+    stop([builder.start(Journal::default).expect("replica should start")]);
     let said = refusal(&dir(&at, 2));
-    assert!(said.contains("is no member of its group"), "{said}");
+    assert!(said.contains("is not a member"), "{said}");
 
     let three = journal(3, &everybody, &at);
     stop([three]);
     let manifest = dir(&at, 3).join("manifest");
-    fs::write(&manifest, "rotten").expect("it is written");
+    fs::write(&manifest, "rotten").expect("write should succeed");
     let said = refusal(&dir(&at, 3));
-    assert!(said.contains(" is damaged at byte "), "{said}");
+    assert!(said.contains(" is corrupt at byte "), "{said}");
 }
 
 #[test]
@@ -399,11 +405,11 @@ fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     let (_bound, at, everybody) = (Bound::new(), Dir::new("recover-state-ahead"), members(3));
     let group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
     assert_eq!(outcome(group[2].propose("first".into())), Ok(1));
-    outcome(group[2].take_snapshot()).expect("takes a snapshot");
+    outcome(group[2].take_snapshot()).expect("snapshot should succeed");
     stop(group);
     let last = inspect_group(dir(&at, 3)).expect("inspects").last;
     let ahead = accept().machine_at(Position::new(last.index + 1, last.term));
-    let error = recover_group(dir(&at, 3), &ahead).expect_err("is rejected");
+    let error = recover_group(dir(&at, 3), &ahead).expect_err("recovery should fail");
     assert!(
         matches!(error, RecoverError::OtherMachine { .. }),
         "{error}"

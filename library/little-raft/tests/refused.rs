@@ -1,4 +1,4 @@
-//! Replicas that the others refuse. They say who does, and why.
+//! A replica that its peers reject reports which peer did so, and why.
 #![allow(missing_docs)]
 
 mod common;
@@ -18,20 +18,21 @@ fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
 
 fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let started = builder(id, members, dir).start(Journal::default);
-    started.expect("it starts")
+    started.expect("replica should start")
 }
 
-/// Starts a replica whose status and errors say that another refuses it, for a reason with this text.
+/// Starts a replica, and checks that its status and errors report a rejection whose reason contains
+/// `text`.
 fn start_refused(id: u64, members: &[(u64, String)], dir: &Path, text: &str) -> Replica<Journal> {
     let builder = builder(id, members, dir).options(|options| options.timeout = Duration::from_millis(300));
-    let replica = builder.start(Journal::default).expect("it starts");
-    let refused = until("it is refused", || replica.status().refused);
+    let replica = builder.start(Journal::default).expect("replica should start");
+    let refused = until("the replica is rejected", || replica.status().refused);
     assert_ne!(refused.by, replica.id(), "{refused}");
     assert!(refused.reason.contains(text), "{refused}");
-    let proposed = outcome(replica.propose("x".into())).expect_err("nobody leads");
+    let proposed = outcome(replica.propose("x".into())).expect_err("request should fail without a leader");
     assert!(matches!(proposed, ProposeError::Refused(_)), "{proposed}");
     assert!(proposed.to_string().contains(text), "{proposed}");
-    let read = outcome(replica.read(|_| ())).expect_err("nobody leads");
+    let read = outcome(replica.read(|_| ())).expect_err("request should fail without a leader");
     assert!(matches!(read, ReadError::Refused(_)), "{read}");
     replica
 }
@@ -52,7 +53,7 @@ fn who_is_refused_says_by_whom_and_why() {
     });
     assert_eq!(third.status().refused, None);
 
-    // It should join, and bootstraps a group of four.
+    // This replica bootstraps a cluster of four instead of joining.
     stop([start_refused(
         4,
         &everybody,
@@ -61,9 +62,9 @@ fn who_is_refused_says_by_whom_and_why() {
     )]);
 
     stop([third]);
-    fs::remove_dir_all(dir.0.join("3")).expect("it is there");
+    fs::remove_dir_all(dir.0.join("3")).expect("delete should succeed");
     let _third = start_refused(3, three, &dir.0, "another data directory");
-    assert_eq!(outcome(second.propose("the others go on".into())), Ok(1));
+    assert_eq!(outcome(second.propose("after".into())), Ok(1));
 }
 
 #[test]

@@ -79,7 +79,7 @@ where
 fn reporting(link: impl Cluster, failures: Sender<String>) -> impl Cluster {
     intercept(link, move |link, address, request, timeout| {
         let response = link.request(address, request, timeout);
-        response.inspect_err(|_| failures.send(address.into()).expect("the test listens"))
+        response.inspect_err(|_| failures.send(address.into()).expect("channel should be open"))
     })
 }
 
@@ -95,7 +95,7 @@ fn builder<M: RawStateMachine>(id: u64, hub: &MemoryCluster) -> Builder<M> {
 /// Starts a cluster of one replica, at the address "one".
 fn first(hub: &MemoryCluster) -> Replica<Counter> {
     let builder = builder(1, hub).members([(1, "one")]);
-    let replica = builder.start(Counter::default).expect("it starts");
+    let replica = builder.start(Counter::default).expect("replica should start");
     assert_eq!(outcome(replica.propose(Command::Add(1))), Ok(1));
     replica
 }
@@ -105,7 +105,7 @@ fn await_vote<M: RawStateMachine>(replica: &Replica<M>) {
         let mut members = status.members.iter();
         members.any(|member| member.id == status.id && member.role == Some(Role::Voter))
     });
-    outcome(voter).expect("it becomes a voter");
+    outcome(voter).expect("replica should become a voter");
 }
 
 #[test]
@@ -116,11 +116,11 @@ fn replica_and_witness_join_over_a_custom_transport() {
         .join(["one"])
         .address("two")
         .start_witness();
-    let witness = witness.expect("it joins");
+    let witness = witness.expect("replica should join");
     await_vote(&witness);
-    // Its own address comes from `members`, and a witness handles the request.
+    // This replica takes its own address from `members`, and a witness handles its request.
     let third = builder(3, &hub).members([(3, "three")]).join(["two"]);
-    let third = third.start(Counter::default).expect("it joins");
+    let third = third.start(Counter::default).expect("replica should join");
     await_vote(&third);
     assert_eq!(outcome(third.read(|counter| counter.0)), Ok(1));
     let members = third.status().members;
@@ -142,8 +142,8 @@ fn join_skips_a_dead_address_and_waits_for_a_late_one() {
         assert_eq!(failures.recv_timeout(BOUND).as_deref(), Ok(address));
     }
     let builder = builder(1, &hub).members([(1, "one")]);
-    let _first = builder.start(Counter::default).expect("it starts");
-    await_vote(&joining.join().expect("no panic").expect("it joins"));
+    let _first = builder.start(Counter::default).expect("replica should start");
+    await_vote(&joining.join().expect("thread should not panic").expect("replica should join"));
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn join_fails_after_its_timeout() {
     let (_bound, hub) = (Bound::new(), MemoryCluster::new());
     let second = builder(2, &hub).join(["dead", "gone"]).address("two");
     let second = second.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::from_millis(50));
-    let error = second.start(Counter::default).expect_err("no member is up");
+    let error = second.start(Counter::default).expect_err("join should fail without members");
     let names_both = |text: &str| text.contains("dead: ") && text.contains("gone: ");
     assert!(
         matches!(&error, StartError::NobodyToJoin(text) if names_both(text)),
@@ -169,12 +169,12 @@ fn definite_rejection_ends_a_join() {
     };
     let error = second("one")
         .start(Counter::default)
-        .expect_err("the address is in use");
+        .expect_err("address should be in use");
     assert!(matches!(error, StartError::NotAccepted { .. }), "{error}");
     let unsupported = second("two").cluster(without_requests(hub.link(2)));
     let error = unsupported
         .start(Counter::default)
-        .expect_err("it cannot send requests");
+        .expect_err("join should fail without requests");
     assert!(matches!(error, StartError::Cluster(_)), "{error}");
 }
 
@@ -196,10 +196,10 @@ fn outdated_replica_is_rejected_before_it_is_added() {
     let first = builder(1, &hub)
         .members([(1, "one")])
         .start(Upgraded::default);
-    let first = first.expect("it starts");
-    outcome(first.status_when(|status| status.cluster_version == 2)).expect("it runs");
+    let first = first.expect("replica should start");
+    outcome(first.status_when(|status| status.cluster_version == 2)).expect("replica should be running");
     let outdated = builder(2, &hub).join(["one"]).address("two");
-    let error = outdated.start(Counter::default).expect_err("it is too old");
+    let error = outdated.start(Counter::default).expect_err("outdated replica should be rejected");
     assert!(
         matches!(
             error,
@@ -212,7 +212,7 @@ fn outdated_replica_is_rejected_before_it_is_added() {
     );
     assert_eq!(first.status().members.len(), 1);
     let witness = builder(2, &hub).join(["one"]).address("two");
-    await_vote(&witness.start_witness().expect("a witness needs no version"));
+    await_vote(&witness.start_witness().expect("witness should need no version"));
 }
 
 #[test]
@@ -221,12 +221,12 @@ fn waiting_replica_does_not_request_to_be_added() {
     let first = first(&hub);
     let second = builder(2, &hub).join(["one"]).address("two");
     let second = second.bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
-    let second = second.start(Counter::default).expect("it starts");
+    let second = second.start(Counter::default).expect("replica should start");
     assert_eq!(second.status().cluster_id, first.status().cluster_id);
     let client = Client::<Witness>::with_cluster(["one"], hub.link(0));
     assert_eq!(outcome(client.members()).map(|membership| membership.members.len()), Ok(1));
     let members = outcome(client.change_members(MemberChange::new().add(2, "two")));
-    assert!(members.expect("it is added").is_voter(second.id()));
+    assert!(members.expect("replica should be added").is_voter(second.id()));
 }
 
 /// The single-threaded executor starts the replica only after the client's calls have returned.
@@ -239,10 +239,10 @@ async fn client_does_not_block_an_executor() {
         .collect();
     assert!(!proposals.iter().any(|pending| pending.is_ready()));
     let builder = builder(1, &hub).members([(1, "one")]);
-    let _first = builder.start(Counter::default).expect("it starts");
+    let _first = builder.start(Counter::default).expect("replica should start");
     let mut totals = Vec::new();
     for proposal in proposals {
-        totals.push(proposal.await.expect("it is applied"));
+        totals.push(proposal.await.expect("proposal should succeed"));
     }
     totals.sort_unstable();
     assert_eq!(totals, Vec::from_iter(1..=100));
@@ -273,9 +273,9 @@ fn error_kind_decides_whether_the_outcome_is_unknown() {
         );
         let client = Client::<Counter>::with_cluster(["one"], link);
         // This also selects the replica, so that no probe runs under the short timeout.
-        outcome(client.members()).expect("the replica responds");
+        outcome(client.members()).expect("replica should respond");
         let client = client.timeout(Duration::from_millis(300));
-        outcome(client.ask_leader("query")).expect_err("it fails")
+        outcome(client.ask_leader("query")).expect_err("query should fail")
     };
     assert!(matches!(
         fail_with(ErrorKind::ConnectionRefused),
@@ -304,21 +304,21 @@ fn lost_state_is_fetched_over_a_custom_transport() {
         builder
             .cluster(hub.link(id))
             .start(Journal::default)
-            .expect("it starts")
+            .expect("replica should start")
     };
     let [first, second, third] = [1, 2, 3].map(start);
-    // The log no longer has the first commands after three snapshots.
+    // After three snapshots, the first commands have been compacted out of the log.
     for _ in 0..3 {
         until("a command", || outcome(third.propose("x".into())).ok());
-        outcome(third.take_snapshot()).expect("it is taken");
+        outcome(third.take_snapshot()).expect("snapshot should succeed");
     }
     until("a command", || outcome(third.propose("y".into())).ok());
     until("the member file", || {
         dir.0.join("3.member").exists().then_some(())
     });
     stop([third]);
-    for snapshot in fs::read_dir(dir.0.join("3/snapshots")).expect("it exists") {
-        fs::remove_file(snapshot.expect("it is listed").path()).expect("it is deleted");
+    for snapshot in fs::read_dir(dir.0.join("3/snapshots")).expect("directory should be readable") {
+        fs::remove_file(snapshot.expect("directory should be readable").path()).expect("delete should succeed");
     }
     let third = start(3);
     assert!(third.status().repair.is_some());
@@ -393,7 +393,7 @@ fn client_command_that_needs_a_newer_version_is_rejected() {
 
     let hub = MemoryCluster::new();
     let replica = builder(1, &hub).members([(1, "one")]).start(Old::default);
-    let replica = replica.expect("it starts");
+    let replica = replica.expect("replica should start");
     let client = Client::<New>::with_cluster(["one"], hub.link(9));
     let add = |amount, dry_run| outcome(client.propose(NewAdd { amount, dry_run }));
     let rejected = add(100, true);
@@ -405,7 +405,8 @@ fn client_command_that_needs_a_newer_version_is_rejected() {
     assert_eq!(outcome(replica.read(|state| state.0)), Ok(1));
 }
 
-/// Decoding and encoding a hash map changes its order, and with it the checksum of the command.
+/// Decoding and re-encoding a hash map changes its order, and therefore the checksum of the
+/// command.
 #[test]
 fn client_retry_of_a_hash_map_is_recognized() {
     #[derive(Clone, Default, Serialize, Deserialize)]
@@ -421,7 +422,7 @@ fn client_retry_of_a_hash_map_is_recognized() {
 
     let hub = MemoryCluster::new();
     let replica = builder(1, &hub).members([(1, "one")]).start(Maps::default);
-    let _replica = replica.expect("it starts");
+    let _replica = replica.expect("replica should start");
     let first_proposal = std::sync::Once::new();
     let lossy = intercept(hub.link(9), move |link, address, request, timeout| {
         let is_proposal = request.len() > 100;

@@ -1,4 +1,4 @@
-//! A group that starts with the state of another one, on real disks and sockets.
+//! Restoring a new cluster from the state of another one, on real disks and sockets.
 #![allow(missing_docs)]
 
 mod common;
@@ -31,12 +31,12 @@ fn restoration(id: u64, members: &[(u64, String)], state: &str) -> Restoration {
 /// Restores a replica from a copied counter. Returns its disk and the id of the new cluster.
 fn restore(id: u64, members: &[(u64, String)], state: &str, at: &Dir) -> (Disk, u64) {
     let restoration = restoration(id, members, state);
-    let cluster = restore_group(dir(at, id), &restoration).expect("it is restored");
+    let cluster = restore_group(dir(at, id), &restoration).expect("restore should succeed");
     let disk = Disk::default();
     let mut counter = Counter::open(&disk);
     counter.count = STATE;
     let (position, library) = restoration.machine_at();
-    counter.commit(position, &library).expect("it is stored");
+    counter.commit(position, &library).expect("commit should succeed");
     (disk, cluster)
 }
 
@@ -49,11 +49,11 @@ fn start(id: u64, members: &[(u64, String)], at: &Dir, disk: &Disk) -> Replica<C
     builder
         .timing(timing())
         .start_any(common::prepared(machine))
-        .expect("it starts")
+        .expect("replica should start")
 }
 
 fn count(replica: &Replica<Counter>) -> u64 {
-    outcome(replica.read(|counter| counter.count)).expect("it is read")
+    outcome(replica.read(|counter| counter.count)).expect("read should succeed")
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn p59_a_restored_group_begins_with_the_state_and_so_does_who_joins() {
             .iter()
             .all(|(_, cluster)| *cluster == restored[0].1)
     );
-    let survivor = inspect_group(dir(&at, 1)).expect("it is looked at");
+    let survivor = inspect_group(dir(&at, 1)).expect("inspection should succeed");
     assert_eq!(survivor.last, Position::new(2, 1));
     assert!(!survivor.is_unfinished);
 
@@ -78,7 +78,7 @@ fn p59_a_restored_group_begins_with_the_state_and_so_does_who_joins() {
     assert_eq!(
         outcome(group[0].propose("+1".into())),
         Ok(STATE + 2),
-        "the first command, and this"
+        "the first command and this one"
     );
     group.push(start(3));
     assert!(group.iter().all(|replica| count(replica) == STATE + 2));
@@ -92,9 +92,9 @@ fn p59_a_restored_group_begins_with_the_state_and_so_does_who_joins() {
     let disk = Disk::default();
     let fourth = builder
         .start_any(common::prepared(Counter::open(&disk)))
-        .expect("it starts");
+        .expect("replica should start");
     let change = MemberChange::new().add(4, everybody[3].1.clone());
-    outcome(group[0].change_members(change)).expect("it joins");
+    outcome(group[0].change_members(change)).expect("replica should be added");
     assert_eq!(count(&fourth), STATE + 2);
 
     // The replicas restart from their stored state.
@@ -140,10 +140,10 @@ fn what_is_there_already_is_not_restored_over() {
     let everybody = members(3);
     restore(1, &everybody, "backup", &at);
     let again = restore_group(dir(&at, 1), &restoration(1, &everybody, "backup"));
-    let error = again.expect_err("it is there");
+    let error = again.expect_err("an existing directory should be rejected");
     assert!(matches!(error, RecoverError::Exists { .. }), "{error}");
     let unknown = restore_group(dir(&at, 9), &restoration(9, &everybody, "backup"));
-    let error = unknown.expect_err("it is no member");
+    let error = unknown.expect_err("a non-member should be rejected");
     assert!(matches!(error, RecoverError::NotAMember { .. }), "{error}");
     assert!(!dir(&at, 9).exists());
 }

@@ -1,4 +1,4 @@
-//! Interrupted snapshot transfers over TCP: the part that has arrived is not sent again.
+//! Interrupted snapshot transfers over TCP resume without resending the received part.
 #![allow(missing_docs)]
 
 mod common;
@@ -30,7 +30,7 @@ fn a_snapshot_goes_on_under_another_leader_that_has_the_same() {
     group.cut_in_the_middle();
     let before = leader(&pair.each_ref());
     let next = ReplicaId(2 - before as u64);
-    until("the other leads", || {
+    until("the other replica is the leader", || {
         let _it_may_lead_no_more = outcome(pair[before].transfer_leadership(Some(next)));
         (pair[1 - before].status().state == State::Leader).then_some(())
     });
@@ -51,7 +51,8 @@ fn a_view_that_is_written_as_it_is_sent_goes_on_too() {
         group.start(id, machine)
     };
     let pair = [start(1), start(2)];
-    // The replica asks a durable state machine every 1,000 entries which part of the log it no longer needs.
+    // The replica checks a durable state machine's position every 1,000 entries, to compact the
+    // log.
     let mut total = 0;
     for _ in 0..2_500 {
         total += 1;
@@ -63,8 +64,8 @@ fn a_view_that_is_written_as_it_is_sent_goes_on_too() {
     let straggler = start(STRAGGLER);
     group.proxy.mend();
     let seen = outcome(straggler.read(|counter| (counter.count, counter.applied_here)));
-    let (count, applied) = seen.expect("it is read");
+    let (count, applied) = seen.expect("read should succeed");
     assert_eq!(count, total);
-    assert!(applied < total, "it came by a view");
+    assert!(applied < total, "the replica should have caught up from a snapshot");
     group.assert_little_came_twice();
 }

@@ -24,7 +24,7 @@ fn builder<M: StateMachine>(storage: &MemoryStorage) -> Builder<M> {
         .cluster(MemoryCluster::new().link(1))
 }
 
-/// Stores its commands, and responds with their number.
+/// A state machine that stores its commands and responds with their count.
 #[derive(Clone, Serialize, Deserialize)]
 struct List<C>(Vec<C>);
 
@@ -38,7 +38,7 @@ impl<C: Clone + Serialize + DeserializeOwned + Send + 'static> StateMachine for 
     }
 }
 
-/// Cannot be decoded if it has no tags, because the field lacks `#[serde(default)]`.
+/// A type that cannot be decoded if it has no tags, because the field lacks `#[serde(default)]`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Post {
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -86,7 +86,7 @@ enum Defect {
     SerializePanics,
 }
 
-/// Counts its commands. Its snapshots have the defect that the last command names.
+/// A state machine that counts its commands. The last command selects a defect for its snapshots.
 #[derive(Default, Serialize, Deserialize)]
 struct Fragile<const VERIFY: bool> {
     count: u64,
@@ -124,7 +124,7 @@ impl<const VERIFY: bool> StateMachine for Fragile<VERIFY> {
     }
 }
 
-/// Each defect, and a part of the error that it causes.
+/// Each defect, with a substring of the error that it causes.
 const DEFECTS: [(Defect, &str); 4] = [
     (Defect::Undecodable, "missing field `tags`"),
     (Defect::NestedNone, "Some(None)"),
@@ -161,7 +161,7 @@ fn snapshotting(storage: &MemoryStorage) -> (Replica<Fragile<true>>, Receiver<St
     let builder = builder(storage).options(|options| options.snapshot_entries = 1);
     let builder = builder.observer(move |event| {
         if let Event::Warning(text) = event {
-            // The test may be over.
+            // The receiver is gone if the test has ended.
             let _ = sender.send(text.clone());
         }
     });

@@ -1,4 +1,4 @@
-//! Retried commands that are applied once, several commands in one proposal, and timeouts of proposals.
+//! Sessions, which make retries exactly-once, and proposal timeouts.
 #![allow(missing_docs)]
 
 mod common;
@@ -23,11 +23,11 @@ fn under(once: Once) -> ProposeOptions {
 }
 
 fn session(replica: &Replica<Journal>) -> Session {
-    outcome(replica.register_session()).expect("it is registered")
+    outcome(replica.register_session()).expect("session should be registered")
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("it is read")
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn p56_a_retry_anywhere_is_answered_as_the_first_attempt_was() {
             .at(follower)
             .propose_with("first".into(), under(first)),
     );
-    assert_eq!(answered, Ok(1), "by the next leader too");
+    assert_eq!(answered, Ok(1), "the next leader should return the same response");
     assert_eq!(commands(group.at(follower)), ["first", "second"]);
 }
 
@@ -70,17 +70,17 @@ fn p56_sessions_are_in_the_snapshot_that_a_straggler_gets() {
     let first = response(group.at(leader).propose_with("once".into(), under(once)));
     assert_eq!(first, Ok(1));
     let log = group.storages[leader as usize - 1].reader();
-    // The leader keeps the log for the killed replica for one election timeout.
+    // The leader retains the log for the stopped replica for one election timeout.
     until("the log is compacted", || {
         for _ in 0..100 {
-            outcome(group.at(leader).propose("more".into())).expect("it is applied");
+            outcome(group.at(leader).propose("more".into())).expect("proposal should succeed");
         }
         log.entries(1, 1, 1).is_err().then_some(())
     });
     group.start_with(follower, Journal::default(), quick);
     let restored = outcome(group.at(follower).read(|journal| journal.restored));
-    assert_eq!(restored, Ok(1), "it came by a snapshot");
-    // The restored replica answers from the session in the snapshot.
+    assert_eq!(restored, Ok(1), "the replica should have caught up from a snapshot");
+    // The restored replica responds from the session in the snapshot.
     let answered = response(group.at(follower).propose_with("once".into(), under(once)));
     assert_eq!(answered, Ok(1));
     let all = commands(group.at(follower));
@@ -109,7 +109,7 @@ fn p56_a_restart_from_snapshot_and_log_forgets_no_session() {
     group.kill(1);
     group.start_with(1, Journal::default(), quick);
     let restored = outcome(group.at(1).read(|journal| journal.restored));
-    assert_eq!(restored, Ok(1), "it began with a snapshot");
+    assert_eq!(restored, Ok(1), "the replica should have started from a snapshot");
     for (command, once, count) in [("early", early, 1), ("late", late, 41)] {
         let answered = response(group.at(1).propose_with(command.into(), under(once)));
         assert_eq!(answered, Ok(count));
@@ -117,7 +117,7 @@ fn p56_a_restart_from_snapshot_and_log_forgets_no_session() {
     assert_eq!(commands(group.at(1)).len(), 41);
 }
 
-/// Clients retry while one leader after another fails: each command is applied once.
+/// Clients retry while successive leaders fail, and each command is applied exactly once.
 #[test]
 fn p56_commands_are_applied_once_while_leaders_come_and_go() {
     let group = Group::new(3);
@@ -131,18 +131,18 @@ fn p56_commands_are_applied_once_while_leaders_come_and_go() {
         for _ in 0..4 {
             let leader = group.leader();
             let before = group.at(leader).status().applied;
-            until("the clients go on under it", || {
+            until("the clients make progress", || {
                 (group.at(leader).status().applied > before + 100).then_some(())
             });
             group.hub.isolate(leader);
             let deposed = || group.at(leader).status().leader.is_none();
-            until("it steps down", || deposed().then_some(()));
+            until("the leader steps down", || deposed().then_some(()));
             group.hub.heal();
         }
         is_over.store(true, Ordering::SeqCst);
         let mut proposed: Vec<String> = Vec::new();
         for client in clients {
-            proposed.extend(client.join().expect("no panic"));
+            proposed.extend(client.join().expect("thread should not panic"));
         }
         let mut applied = commands(group.at(1));
         proposed.sort();
@@ -151,7 +151,7 @@ fn p56_commands_are_applied_once_while_leaders_come_and_go() {
     });
 }
 
-/// Proposes commands until the test is over, and retries each until its outcome is known. Returns the commands.
+/// Proposes commands until the test ends, retrying each until it succeeds. Returns the commands.
 fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<String> {
     let mut session = loop {
         if let Ok(session) = outcome(replica.register_session()) {
@@ -167,7 +167,7 @@ fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<Stri
         while let Err(error) = outcome(replica.propose_with(command.clone().into(), options)) {
             let may_go_on = error.is_unknown() || error == ProposeError::NoLeader;
             assert!(may_go_on, "{command}: {error}");
-            assert!(begun.elapsed() < BOUND, "{command} has no end");
+            assert!(begun.elapsed() < BOUND, "{command} timed out");
         }
         session.settle(once);
         proposed.push(command);
@@ -233,7 +233,7 @@ fn waits_end_within_their_time() {
     );
     let took = begun.elapsed();
     assert!(took >= Duration::from_millis(40), "{took:?}");
-    until("it steps down", || {
+    until("the leader steps down", || {
         group.at(leader).status().leader.is_none().then_some(())
     });
     let parked = group.at(leader).propose_with("parked".into(), within(60));
@@ -243,7 +243,7 @@ fn waits_end_within_their_time() {
     assert_eq!(response(parked), Err(ProposeError::NoLeader));
     assert!(!patient.is_ready());
     group.hub.heal();
-    outcome(patient).expect("there is a leader again");
+    outcome(patient).expect("proposal should succeed with a new leader");
     let all = commands(group.at(leader));
     assert!(!all.contains(&"parked".to_owned()), "{all:?}");
 }
@@ -258,10 +258,10 @@ fn p56_a_durable_machine_keeps_the_sessions_with_itself() {
             .storage(storage.clone())
             .cluster(hub.link(1))
             .start_any(common::prepared(Counter::open(&disk)))
-            .expect("it starts")
+            .expect("replica should start")
     };
     let replica = start();
-    let mut session = outcome(replica.register_session()).expect("it is registered");
+    let mut session = outcome(replica.register_session()).expect("session should be registered");
     let once = session.once();
     assert_eq!(
         response(replica.propose_with("+1".into(), under(once))),
@@ -307,7 +307,7 @@ fn a_machine_that_keeps_no_responses_has_no_sessions() {
         .storage(MemoryStorage::new())
         .cluster(MemoryCluster::new().link(1))
         .start(|| Mute)
-        .expect("it starts");
+        .expect("replica should start");
     let refused = outcome(replica.register_session());
     assert_eq!(refused, Err(ProposeError::NoSessions));
     let once = Once {
@@ -317,5 +317,5 @@ fn a_machine_that_keeps_no_responses_has_no_sessions() {
     };
     let refused = response(replica.propose_with("x".into(), under(once)));
     assert_eq!(refused, Err(ProposeError::NoSessions));
-    outcome(replica.propose("x".into())).expect("it goes on");
+    outcome(replica.propose("x".into())).expect("proposal should succeed");
 }

@@ -1,4 +1,4 @@
-//! An operator skips an entry at which the state machines panic.
+//! Skipping a poison entry, at which the state machines panic.
 
 mod common;
 
@@ -52,12 +52,12 @@ impl Group {
     }
 
     fn start(&self, id: u64) -> Replica<Journal> {
-        self.builder(id).start(Journal::default).expect("it starts")
+        self.builder(id).start(Journal::default).expect("replica should start")
     }
 
     /// Starts a replica whose state machine can apply the command `panic`.
     fn start_mended(&self, id: u64) -> Replica<Journal> {
-        self.builder(id).start(mended).expect("it starts")
+        self.builder(id).start(mended).expect("replica should start")
     }
 
     /// Starts three replicas that have applied the command `before`.
@@ -73,17 +73,18 @@ impl Group {
         three
     }
 
-    /// Proposes the command `panic`, and waits until these replicas have all stopped at it.
+    /// Proposes the command `panic`, and waits until all these replicas have stopped at it.
     fn poison(&self, replicas: Vec<Replica<Journal>>) -> EntryId {
         drop(replicas[0].propose_with("panic".into(), ProposeOptions::new().within(BOUND)));
         self.all_fail(replicas)
     }
 
-    /// A replica may stop before it has told the others that the entry is committed. So those that have stopped run again, as under a
-    /// service manager, until each has failed.
+    /// Restarts stopped replicas, as a service manager would, until each has failed at the entry.
+    /// This is necessary because a replica may stop before the others learn that the entry is
+    /// committed.
     fn all_fail(&self, mut replicas: Vec<Replica<Journal>>) -> EntryId {
         let mut entries = vec![None; replicas.len()];
-        until("all have failed", || {
+        until("all replicas have failed", || {
             for (replica, entry) in replicas.iter_mut().zip(&mut entries) {
                 if replica.status().stopped.is_some() {
                     *entry = Some(failure(replica));
@@ -95,11 +96,11 @@ impl Group {
         replicas
             .iter()
             .for_each(|replica| assert_eq!(Some(failure(replica)), entries[0]));
-        entries[0].expect("all have failed")
+        entries[0].expect("every replica should have failed")
     }
 
     fn skip(&self, id: u64, entry: EntryId) {
-        skip_entry(self.dir(id), entry).expect("it has stopped there");
+        skip_entry(self.dir(id), entry).expect("replica should have stopped at the entry");
     }
 }
 
@@ -110,12 +111,12 @@ fn mended() -> Journal {
     }
 }
 
-/// Waits until the replica has stopped at a command, and has freed its directory.
+/// Waits until the replica has stopped at a command and released its directory.
 fn failure<M: RawStateMachine>(replica: &Replica<M>) -> EntryId {
-    until("it stops", || replica.status().stopped);
+    until("the replica stops", || replica.status().stopped);
     match outcome(replica.stop()) {
         Err(StopReason::Command { entry, .. }) => entry,
-        other => panic!("it has ended with {other:?}"),
+        other => panic!("unexpected stop result: {other:?}"),
     }
 }
 
@@ -138,10 +139,10 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
     assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(BOUND))).is_ok());
     for replica in [&one, &two] {
         assert_eq!(commands(replica), ["before", "after"]);
-        // Whoever replayed the entry would fail, too.
+        // The entry is not exported, because replaying it would also fail.
         let exported = outcome(replica.export_entries(entry.position.index, 0));
         assert!(matches!(exported, Err(ReadError::Compacted { .. })));
-        outcome(replica.take_snapshot()).expect("it is taken");
+        outcome(replica.take_snapshot()).expect("snapshot should succeed");
     }
 
     let three = group.start(3);
@@ -154,8 +155,8 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
     let four = four
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(one.status().cluster_id))
         .start(Journal::default);
-    let four = four.expect("it starts");
-    outcome(one.change_members(MemberChange::new().add(4, "place 4"))).expect("it is added");
+    let four = four.expect("replica should start");
+    outcome(one.change_members(MemberChange::new().add(4, "place 4"))).expect("replica should be added");
     assert_eq!(commands(&four), ["before", "after"]);
 
     stop([one, two, three, four]);
@@ -173,14 +174,15 @@ fn a_replica_that_has_stopped_at_the_entry_follows_the_majority() {
         group.start(id)
     });
     assert_eq!(commands(&one), ["before"]);
-    // Its program could apply the entry by now. Its long election timeout gives it time to hear of the skip.
+    // This replica's binary could now apply the entry. The long election timeout gives it time to
+    // receive the skip decision.
     let election = Duration::from_secs(5);
     let three = group.builder(3).timing(Timing {
         election,
         ..timing()
     });
     assert_eq!(
-        commands(&three.start(mended).expect("it starts")),
+        commands(&three.start(mended).expect("replica should start")),
         ["before"]
     );
 }
@@ -203,9 +205,9 @@ fn one_replica_skips_nothing_that_the_majority_has_applied() {
             drop(tell.send(text.clone()));
         }
     });
-    let three = three.start(Journal::default).expect("it starts");
-    let said = told.recv_timeout(BOUND).expect("it says what it waits for");
-    assert!(said.contains("until a majority has agreed"), "{said}");
+    let three = three.start(Journal::default).expect("replica should start");
+    let said = told.recv_timeout(BOUND).expect("replica should log a warning");
+    assert!(said.contains("until a majority agrees"), "{said}");
     assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(BOUND))).is_ok());
     assert_eq!(commands(&two), ["panic", "after"]);
     assert!(three.status().applied < entry.position.index);
@@ -218,7 +220,7 @@ fn a_replica_that_has_applied_a_skipped_entry_stops() {
     drop(three.propose_with("panic".into(), ProposeOptions::new().within(BOUND)));
     let entry = group.all_fail(vec![one, two]);
     let [one, two] = [1, 2].map(|id| group.start(id));
-    until("it is applied", || {
+    until("the entry is applied", || {
         (three.status().applied >= entry.position.index).then_some(())
     });
     assert_eq!([failure(&one), failure(&two)], [entry; 2]);
@@ -226,7 +228,7 @@ fn a_replica_that_has_applied_a_skipped_entry_stops() {
         group.skip(id, entry);
         group.start(id)
     });
-    let reason = until("it stops", || three.status().stopped);
+    let reason = until("the replica stops", || three.status().stopped);
     assert_eq!(reason, StopReason::NotSkipped { entry });
     assert!(commands(&one).is_empty());
 }
@@ -260,7 +262,7 @@ fn a_skip_needs_the_very_entry_and_is_refused_once_that_is_applied() {
 fn a_retry_in_a_session_is_told_of_the_skip_and_stops_nobody() {
     let group = Group::new("session", 1);
     let replica = group.start(1);
-    let mut session = outcome(replica.register_session()).expect("it is registered");
+    let mut session = outcome(replica.register_session()).expect("session should be registered");
     let (bad, good) = (session.once(), session.once());
     let propose = |replica: &Replica<Journal>, command: &'static str, once| {
         response(replica.propose_with(command.into(), ProposeOptions::new().once(once)))
@@ -270,17 +272,17 @@ fn a_retry_in_a_session_is_told_of_the_skip_and_stops_nobody() {
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     group.skip(1, failure(&replica));
-    // The second start has the skip from a snapshot.
+    // The second start reads the skip from a snapshot.
     for _ in 0..2 {
         let replica = group.start(1);
         assert_eq!(propose(&replica, "panic", bad), Err(ProposeError::Skipped));
         assert_eq!(propose(&replica, "good", good), Ok(1));
-        outcome(replica.take_snapshot()).expect("it is taken");
+        outcome(replica.take_snapshot()).expect("snapshot should succeed");
         stop([replica]);
     }
 }
 
-/// A durable counter that panics at the command `panic`, after it has counted it.
+/// A durable counter that panics on the command `panic`, after counting it.
 struct Fragile(Counter);
 
 impl RawStateMachine for Fragile {
@@ -320,7 +322,7 @@ fn skipped_command_leaves_no_partial_effect() {
     let start = |builder: Builder<Fragile>, disk| {
         builder
             .start_any(common::prepared(Fragile(Counter::open(disk))))
-            .expect("it starts")
+            .expect("replica should start")
     };
     let mut replica = start(group.builder(1), &disk);
     for count in [1, 2] {
@@ -340,6 +342,6 @@ fn skipped_command_leaves_no_partial_effect() {
         joins.bootstrap(|bootstrap| bootstrap.cluster_id = Some(replica.status().cluster_id)),
         &empty,
     );
-    outcome(replica.change_members(MemberChange::new().add(2, "place 2"))).expect("it is added");
+    outcome(replica.change_members(MemberChange::new().add(2, "place 2"))).expect("replica should be added");
     assert_eq!(outcome(two.read(|machine| machine.0.count)), Ok(3));
 }

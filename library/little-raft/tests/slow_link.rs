@@ -1,4 +1,4 @@
-//! A group with slow links: a transfer that takes longer than an election timeout causes no election.
+//! Slow links. A transfer that takes longer than an election timeout must not cause an election.
 #![allow(missing_docs)]
 
 mod common;
@@ -36,7 +36,7 @@ fn p53_entries_on_a_narrow_link_cost_no_election() {
                 .data_dir(dir.0.join(id.to_string()))
                 .timing(timing())
                 .options(|options| options.timeout = Duration::MAX);
-            builder.start(Journal::default).expect("it starts")
+            builder.start(Journal::default).expect("replica should start")
         })
         .collect();
     let leader = until("a leader", || {
@@ -45,7 +45,7 @@ fn p53_entries_on_a_narrow_link_cost_no_election() {
     });
     let term = leader.status().term;
     let mib = std::env::var("LITTLE_RAFT_LINK_MIB").ok();
-    let mib = mib.map_or(MIB, |text| text.parse().expect("a number"));
+    let mib = mib.map_or(MIB, |text| text.parse().expect("LITTLE_RAFT_LINK_MIB should be a number"));
     let pending: Vec<_> = (0..(mib << 20) / ENTRY_BYTES)
         .map(|_| leader.propose(vec![b'x'; ENTRY_BYTES].into()))
         .collect();
@@ -53,18 +53,18 @@ fn p53_entries_on_a_narrow_link_cost_no_election() {
         assert_eq!(pending.wait(), Ok(index + 1));
     }
     for replica in &group {
-        let applied = until("all of it everywhere", || {
+        let applied = until("all entries are applied", || {
             let status = replica.status();
             (status.applied >= leader.status().committed).then_some(status)
         });
-        assert_eq!(applied.term, term, "there was an election");
+        assert_eq!(applied.term, term, "an election took place");
     }
 }
 
-/// Forwards connections from `public` to `private`. All data to `private` shares one slow link. As on a real link,
-/// small messages of one connection can pass between the pieces of another.
+/// Forwards connections from `public` to `private`. All data to `private` shares one slow link. As
+/// on a real link, small messages on one connection can interleave with the chunks of another.
 fn narrow(public: &str, private: String) {
-    let listener = TcpListener::bind(public).expect("the port is free");
+    let listener = TcpListener::bind(public).expect("port should be free");
     let link = Arc::new(Link(Mutex::new(Instant::now())));
     thread::spawn(move || {
         for dialer in listener.incoming().flatten() {

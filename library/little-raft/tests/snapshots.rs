@@ -1,4 +1,4 @@
-//! The times at which snapshots are taken, that commands don't wait for them, and the amount of log that is kept.
+//! When snapshots are taken, how they interact with commands, and how much of the log is retained.
 #![allow(missing_docs)]
 
 mod common;
@@ -54,7 +54,7 @@ impl RawStateMachine for Counter {
 impl Snapshot for Counter {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         self.is_writing.store(true, Ordering::SeqCst);
-        until("it may be written", || {
+        until("writing is allowed", || {
             self.may_write.load(Ordering::SeqCst).then_some(())
         });
         out.write_all(&self.count.to_le_bytes())
@@ -75,7 +75,7 @@ fn commands_are_answered_while_a_snapshot_is_written() {
     let builder = alone(&storage).options(|options| options.snapshot_entries = 10);
     let replica = builder
         .start(common::prepared(machine.clone()))
-        .expect("it starts");
+        .expect("replica should start");
     let propose = |count| assert_eq!(outcome(replica.propose("+1".into())), Ok(count));
     (1..=10).for_each(propose);
     until("a snapshot is being written", || {
@@ -83,16 +83,16 @@ fn commands_are_answered_while_a_snapshot_is_written() {
     });
     (11..=100).for_each(propose);
     assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(100));
-    assert_eq!(machine.snapshots.load(Ordering::SeqCst), 1, "one at a time");
+    assert_eq!(machine.snapshots.load(Ordering::SeqCst), 1, "only one snapshot should be in progress");
 
     machine.may_write.store(true, Ordering::SeqCst);
     let log = storage.reader();
-    until("it and the next are saved, and the log is cut", || {
+    until("two snapshots are saved and the log is compacted", || {
         log.entries(1, 1, 1).is_err().then_some(())
     });
     stop([replica]);
     let replica = alone(&storage).start(Counter::default);
-    let replica = replica.expect("it starts");
+    let replica = replica.expect("replica should start");
     assert_eq!(outcome(replica.propose("+1".into())), Ok(101));
 }
 
@@ -104,17 +104,17 @@ fn a_snapshot_is_taken_after_so_many_bytes() {
     let builder = alone(&MemoryStorage::new()).options(|options| options.snapshot_bytes = 100_000..=100_000);
     let replica = builder
         .start(common::prepared(machine.clone()))
-        .expect("it starts");
+        .expect("replica should start");
     for count in 1..=10 {
         assert_eq!(outcome(replica.propose(vec![0; 10_000].into())), Ok(count));
         // The read is served after the snapshot that the command may cause.
         assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(count));
         let taken = machine.snapshots.load(Ordering::SeqCst);
-        assert_eq!(taken, count / 10, "after {count} of 10,000 bytes");
+        assert_eq!(taken, count / 10, "after {count} commands of 10,000 bytes");
     }
 }
 
-/// A state machine with a state of 100 kB. It counts its snapshots.
+/// A state machine with 100 kB of state that counts its snapshots.
 struct Large(Arc<AtomicU64>);
 
 impl RawStateMachine for Large {
@@ -146,16 +146,16 @@ fn a_large_state_is_not_written_again_for_a_few_commands() {
     let builder = builder.options(|options| options.snapshot_bytes = 20_000..=1_000_000);
     let replica = builder
         .start(common::prepared(Large(taken.clone())))
-        .expect("it starts");
+        .expect("replica should start");
     for _ in 0..30 {
-        outcome(replica.propose(vec![0; 10_000].into())).expect("it is applied");
+        outcome(replica.propose(vec![0; 10_000].into())).expect("proposal should succeed");
     }
-    // After 20 kB, and then after 100 kB each.
+    // The first snapshot is due after 20 kB, and each later one after 100 kB.
     let taken = taken.load(Ordering::SeqCst);
     assert!((2..=4).contains(&taken), "{taken} snapshots");
 }
 
-/// Storage in memory whose writes block while `hangs` is set.
+/// An in-memory storage whose writes block while `hangs` is set.
 #[derive(Clone, Default)]
 struct Hanging {
     memory: MemoryStorage,
@@ -167,7 +167,7 @@ impl Storage for Hanging {
         Storage::open(&mut self.memory, bootstrap)
     }
     fn append(&mut self, writes: &[LogWrite]) -> Result<Space, StorageError> {
-        until("it takes something", || {
+        until("the storage is unblocked", || {
             (!self.hangs.load(Ordering::SeqCst)).then_some(())
         });
         self.memory.append(writes)
@@ -193,7 +193,7 @@ fn a_follower_that_lags_keeps_no_more_of_the_log_than_asked_for() {
         let builder = builder
             .options(|options| options.snapshot_bytes = 500..=500)
             .held_log_max(1_000);
-        builder.start(common::prepared(machine)).expect("it starts")
+        builder.start(common::prepared(machine)).expect("replica should start")
     });
     let leader = until("a leader", || {
         let leads = |replica: &Replica<Counter>| replica.status().state == State::Leader;
@@ -202,14 +202,15 @@ fn a_follower_that_lags_keeps_no_more_of_the_log_than_asked_for() {
     let laggard = &storages[(leader + 1) % 3];
     laggard.hangs.store(true, Ordering::SeqCst);
     let log = storages[leader].reader();
-    until("the log is cut", || {
+    until("the log is compacted", || {
         let _leadership_may_move = outcome(group[leader].propose("+1".into()));
         log.entries(1, 1, 1).is_err().then_some(())
     });
     laggard.hangs.store(false, Ordering::SeqCst);
 }
 
-/// Otherwise the log would begin after the snapshot by the time that has arrived, and the next one would be late, too.
+/// Otherwise, the log would be compacted past each snapshot before its transfer completes, and the
+/// follower would never catch up.
 #[test]
 fn a_follower_needs_one_snapshot_however_much_is_written_meanwhile() {
     let group = Group::new("catching-up");
@@ -224,11 +225,11 @@ fn a_follower_needs_one_snapshot_however_much_is_written_meanwhile() {
     let filling = "y".repeat((STATE_BYTES / COMMANDS / 2) as usize);
     let mut written = 0;
     while written < STATE_BYTES {
-        // As fast as the snapshot arrives, however busy this machine is.
-        until("more of the snapshot", || {
+        // Write at the rate at which the snapshot is transferred, regardless of the host's load.
+        until("the snapshot transfer advances", || {
             (group.proxy.passed() > written).then_some(())
         });
-        outcome(pair[0].propose(filling.clone().into())).expect("it is applied");
+        outcome(pair[0].propose(filling.clone().into())).expect("proposal should succeed");
         written += filling.len() as u64;
     }
     assert_caught_up(&straggler, &pair[0]);

@@ -16,16 +16,16 @@ fn follower_delivers_old_and_new_commands_in_order() {
     let group = Group::new(3);
     let (leader, follower) = (group.at(group.leader()), group.at(group.follower()));
     let propose = |number: usize| {
-        // Together, these need several reads.
+        // These commands are large enough to require several reads.
         let command = number.to_string().repeat(50_000);
         let committed = outcome(leader.propose_with(command.clone().into(), ProposeOptions::new()));
-        (committed.expect("it is applied").index, command.into())
+        (committed.expect("proposal should succeed").index, command.into())
     };
     let mut expected = Vec::from_iter((0..10).map(propose));
     let mut subscription = follower.subscribe(expected[2].0);
     expected.extend((10..20).map(propose));
     for command in &expected[2..] {
-        let item = subscription.blocking_recv().expect("the log has it");
+        let item = subscription.blocking_recv().expect("log should contain the command");
         assert!((item.index, item.command) == *command && item.once.is_none());
         assert!(follower.status().applied >= item.index);
     }
@@ -35,12 +35,12 @@ fn follower_delivers_old_and_new_commands_in_order() {
 fn retry_is_delivered_with_the_same_session_key() {
     let group = Group::new(1);
     let replica = group.at(1);
-    let once = outcome(replica.register_session()).expect("it runs").once();
+    let once = outcome(replica.register_session()).expect("session should be registered").once();
     let mut subscription = replica.subscribe(0);
     for _ in 0..2 {
         let attempt = replica.propose_with("pay".into(), ProposeOptions::new().once(once));
-        let committed = outcome(attempt).expect("it is applied");
-        let item = subscription.blocking_recv().expect("the log has it");
+        let committed = outcome(attempt).expect("proposal should succeed");
+        let item = subscription.blocking_recv().expect("log should contain the command");
         assert_eq!((committed.response, item.index), (1, committed.index));
         assert_eq!((item.command, item.once), ("pay".into(), Some(once)));
     }
@@ -52,12 +52,12 @@ fn cancelled_recv_loses_no_command() {
     let mut subscription = group.at(1).subscribe(1);
     let mut poll_once = || {
         let polled = pin!(subscription.recv()).poll(&mut Context::from_waker(Waker::noop()));
-        polled.map(|item| item.expect("the log has it").command)
+        polled.map(|item| item.expect("log should contain the command").command)
     };
     assert!(poll_once().is_pending());
     for command in ["one", "two"] {
-        outcome(group.at(1).propose(command.into())).expect("it is applied");
-        let received = until("it arrives", || match poll_once() {
+        outcome(group.at(1).propose(command.into())).expect("proposal should succeed");
+        let received = until("the command is delivered", || match poll_once() {
             std::task::Poll::Ready(command) => Some(command),
             std::task::Poll::Pending => None,
         });
@@ -69,8 +69,8 @@ fn cancelled_recv_loses_no_command() {
 fn write_and_compact(group: &Group) -> u64 {
     let replica = group.at(1);
     for _ in 0..30 {
-        outcome(replica.propose("+".into())).expect("it is applied");
-        outcome(replica.take_snapshot()).expect("it is saved");
+        outcome(replica.propose("+".into())).expect("proposal should succeed");
+        outcome(replica.take_snapshot()).expect("snapshot should succeed");
     }
     replica.status().applied - 9
 }
@@ -109,27 +109,27 @@ fn stop_ends_a_waiting_subscription() {
     let group = Group::new(1);
     let mut subscription = group.at(1).subscribe(1);
     let subscriber = std::thread::spawn(move || subscription.blocking_recv());
-    outcome(group.at(1).stop()).expect("nothing failed");
+    outcome(group.at(1).stop()).expect("replica should stop cleanly");
     assert_eq!(
-        subscriber.join().expect("no panic"),
+        subscriber.join().expect("thread should not panic"),
         Err(ReadError::Stopped)
     );
 }
 
-/// A client repeats such a command in a new session, so its key would not identify the duplicate.
+/// A client retries such a command in a new session, so its key would not identify the duplicate.
 #[test]
 fn attempt_in_an_expired_session_is_not_delivered() {
     let group = Group::new(1);
     let replica = group.at(1);
-    let mut once = outcome(replica.register_session()).expect("it runs").once();
+    let mut once = outcome(replica.register_session()).expect("session should be registered").once();
     once.session += 1_000;
     let attempt = replica.propose_with("rejected".into(), ProposeOptions::new().once(once));
-    outcome(attempt).expect_err("the session is unknown");
-    outcome(replica.propose("applied".into())).expect("it is applied");
+    outcome(attempt).expect_err("unknown session should be rejected");
+    outcome(replica.propose("applied".into())).expect("proposal should succeed");
     let item = replica
         .subscribe(1)
         .blocking_recv()
-        .expect("the log has it");
+        .expect("log should contain the command");
     assert_eq!(item.command, "applied");
 }
 
@@ -137,11 +137,11 @@ fn attempt_in_an_expired_session_is_not_delivered() {
 fn full_apply_queue_does_not_end_a_subscription() {
     let group = Group::new(1);
     let replica = group.at(1);
-    outcome(replica.propose("one".into())).expect("it is applied");
+    outcome(replica.propose("one".into())).expect("proposal should succeed");
     let (resume, resumed) = std::sync::mpsc::channel::<()>();
     let (enter, entered) = std::sync::mpsc::channel();
     let _blocking = replica.read_stale(move |_| (enter.send(()), resumed.recv()));
-    entered.recv().expect("the read runs");
+    entered.recv().expect("channel should be open");
     let mut reads = vec![replica.read_stale(|_| ())];
     while !reads.last().is_some_and(|read| read.is_ready()) {
         reads.push(replica.read_stale(|_| ()));

@@ -1,4 +1,5 @@
-//! The public test suites: the library's own parts pass them, and each broken promise is found.
+//! The public conformance checks. The built-in implementations pass them, and each violation is
+//! detected.
 #![allow(missing_docs)]
 
 mod common;
@@ -24,14 +25,14 @@ use little_raft::{Cluster, Context};
 #[test]
 fn the_parts_of_the_library_keep_their_promises() {
     let memory = MemoryStorage::new();
-    testing::storage(|| memory.clone()).expect("in memory");
+    testing::storage(|| memory.clone()).expect("memory storage should conform");
     let dir = Dir::new("storage-suite");
-    testing::storage(|| WalStorage::new(&dir.0)).expect("in files");
+    testing::storage(|| WalStorage::new(&dir.0)).expect("WAL storage should conform");
     let hub = MemoryCluster::new();
-    testing::cluster(["one", "two"], |id| hub.link(id)).expect("in memory");
+    testing::cluster(["one", "two"], |id| hub.link(id)).expect("memory transport should conform");
     let ports = [1, 2].map(|id| {
         let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-        (ReplicaId(id), free.expect("a free port").to_string())
+        (ReplicaId(id), free.expect("a port should be free").to_string())
     });
     let addresses = BTreeMap::from(ports);
     let tcp = |id: ReplicaId| {
@@ -42,11 +43,11 @@ fn the_parts_of_the_library_keep_their_promises() {
             boot: 1,
             initial_members: Vec::new(),
         };
-        TcpCluster::bind(&addresses[&id], &identity, addresses.clone()).expect("it is free")
+        TcpCluster::bind(&addresses[&id], &identity, addresses.clone()).expect("a port should be free")
     };
-    testing::cluster([1, 2].map(|id| addresses[&ReplicaId(id)].as_str()), tcp).expect("over TCP");
+    testing::cluster([1, 2].map(|id| addresses[&ReplicaId(id)].as_str()), tcp).expect("TCP transport should conform");
     let commands = (0..50).map(|number| format!("command {number}").into());
-    testing::state_machine(Journal::default, commands).expect("the tests' own machine");
+    testing::state_machine(Journal::default, commands).expect("test state machine should conform");
 }
 
 impl PartialEq for Journal {
@@ -61,13 +62,13 @@ impl std::fmt::Debug for Journal {
     }
 }
 
-/// Says that the suite has found this broken promise.
+/// Asserts that the check has detected this violation.
 fn is_found(checked: Result<(), Broken>, promise: &str, found: &str) {
-    let error = checked.expect_err("it breaks a promise").to_string();
+    let error = checked.expect_err("the check should fail").to_string();
     assert!(error.contains(promise) && error.contains(found), "{error}");
 }
 
-/// A storage with one of these mistakes.
+/// A storage with an injected bug.
 struct Wrong(MemoryStorage, Mistake);
 
 #[derive(Clone, Copy, PartialEq)]
@@ -107,9 +108,9 @@ impl Storage for Wrong {
 #[test]
 fn a_storage_that_breaks_a_promise_is_found() {
     for (mistake, promise, found) in [
-        (Mistake::ForgetsVotes, "after the next start", "vote"),
-        (Mistake::CountsNoStarts, "rises durably", "it was 1 before"),
-        (Mistake::AppendsBackwards, "done in order", "from 1 to 5"),
+        (Mistake::ForgetsVotes, "survive a restart", "vote"),
+        (Mistake::CountsNoStarts, "increases durably", "was 1 and is now"),
+        (Mistake::AppendsBackwards, "applied in order", "from 1 to 5"),
     ] {
         let disk = MemoryStorage::new();
         let checked = testing::storage(|| Wrong(disk.clone(), mistake));
@@ -137,10 +138,10 @@ impl Cluster for Alters {
 fn a_cluster_that_alters_messages_is_found() {
     let hub = MemoryCluster::new();
     let checked = testing::cluster(["one", "two"], |id| Alters(Box::new(hub.link(id))));
-    is_found(checked, "arrive as they were sent", "another content");
+    is_found(checked, "delivered unaltered", "was altered");
 }
 
-/// Answers with the number of machines that were made.
+/// A nondeterministic state machine, which responds with its instance number.
 #[derive(Debug)]
 struct Looks(u64);
 
@@ -170,7 +171,7 @@ impl RawStateMachine for Looks {
     }
 }
 
-/// Counts, and leaves the count out of its snapshots.
+/// A counter that omits the count from its snapshots.
 #[derive(Debug, Default, PartialEq)]
 struct Forgets(u64);
 

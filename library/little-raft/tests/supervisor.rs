@@ -37,18 +37,18 @@ enum Fault {
     Diverge,
 }
 
-/// Controls and observes the state machines of one replica.
+/// The fault injection and counters for the state machines of one replica.
 #[derive(Default)]
 struct Probe {
-    /// Affects the next command only.
+    /// The fault to inject into the next command.
     fault: Mutex<Fault>,
-    /// Returned by the next call of the factory.
+    /// The error that the next call to the factory returns.
     open_error: Mutex<Option<StorageError>>,
     opened: AtomicU64,
     dropped: AtomicU64,
 }
 
-/// Counts commands in a file.
+/// A state machine that counts commands in a file.
 struct Tally {
     count: u64,
     committed: (Position, LibraryState),
@@ -59,14 +59,14 @@ struct Tally {
 
 impl Tally {
     fn open(dir: &Path, probe: &Arc<Probe>) -> Result<Self, StorageError> {
-        if let Some(error) = probe.open_error.lock().expect("no panic").take() {
+        if let Some(error) = probe.open_error.lock().expect("lock should not be poisoned").take() {
             return Err(error);
         }
         let opened = probe.opened.fetch_add(1, Ordering::SeqCst);
         assert_eq!(
             opened,
             probe.dropped.load(Ordering::SeqCst),
-            "one is still open"
+            "the previous state machine is still open"
         );
         assert!(dir.is_dir());
         let file = dir.join("tally");
@@ -108,7 +108,7 @@ impl RawStateMachine for Tally {
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
     fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
-        let fault = mem::take(&mut *self.probe.fault.lock().expect("no panic"));
+        let fault = mem::take(&mut *self.probe.fault.lock().expect("lock should not be poisoned"));
         match fault {
             Fault::None => {}
             Fault::CorruptApply => return Err(corrupt()),
@@ -208,11 +208,12 @@ impl Three {
     }
 
     fn inject(&self, fault: Fault) {
-        *self.probe.fault.lock().expect("no panic") = fault;
+        *self.probe.fault.lock().expect("lock should not be poisoned") = fault;
         self.propose("trigger");
     }
 
-    /// Waits until the third replica votes, has its member file, and has the state of the first.
+    /// Waits until the third replica is a voter, has its member file, and has the same state as the
+    /// first.
     fn await_intact(&self) {
         let count = |replica: &Replica<Tally>| outcome(replica.read(|tally| tally.count)).ok();
         until("an intact replica", || {
@@ -232,13 +233,13 @@ impl Three {
         let ended = self
             .third()
             .status_when(|status| status.repair.as_ref().is_some_and(|repair| repair.ended.is_some()));
-        let repair = outcome(ended).expect("does not stop").repair;
+        let repair = outcome(ended).expect("replica should not stop").repair;
         self.await_intact();
-        repair.expect("is set").cause
+        repair.expect("status should show the repair").cause
     }
 
-    /// Starts a repair that waits for the other replicas, which are stopped, for longer than any
-    /// test may take.
+    /// Starts a repair that blocks for the rest of the test, because the other replicas are
+    /// stopped.
     fn begin_blocked_repair(&self) {
         let slow = Timing {
             election: Duration::from_secs(10),
@@ -252,7 +253,7 @@ impl Three {
         });
         stop(self.replicas[..2].to_vec());
         self.third().report_damage(|_| Some("bad page".into()));
-        outcome(self.third().status_when(|status| status.repair.is_some())).expect("does not stop");
+        outcome(self.third().status_when(|status| status.repair.is_some())).expect("replica should not stop");
     }
 
     fn corrupt_log(&self) {
@@ -262,7 +263,7 @@ impl Three {
             .windows(FIRST.len())
             .position(|window| window == FIRST.as_bytes());
         let file = fs::File::options().write(true).open(path).expect("opens");
-        file.write_all_at(b"X", at.expect("has the command") as u64)
+        file.write_all_at(b"X", at.expect("log should contain the command") as u64)
             .expect("writes");
     }
 }
@@ -286,7 +287,7 @@ fn corrupt_state_is_repaired_behind_the_same_handle() {
         three.inject(fault);
         assert_eq!(three.await_repair(), "bad checksum; page 7");
         assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);
-        assert!(!stale_file.exists(), "the whole directory is moved aside");
+        assert!(!stale_file.exists(), "the whole directory should be moved aside");
         until("a commit", || {
             outcome(three.third().propose("more".into())).ok()
         });
@@ -299,12 +300,12 @@ fn corrupt_log_is_repaired_behind_the_same_handle() {
     three.corrupt_log();
     let cause = three.await_repair();
     assert!(
-        cause.contains("is damaged at byte") && !cause.contains("backup"),
+        cause.contains("is corrupt at byte") && !cause.contains("backup"),
         "{cause}"
     );
 }
 
-/// Counts the starts and drops of a custom transport.
+/// A custom transport that counts its starts and drops.
 struct Counted<C> {
     cluster: C,
     probe: Arc<Probe>,
@@ -348,11 +349,11 @@ fn corrupt_log_is_repaired_over_a_custom_cluster_that_starts_once() {
         scrub_often(builder).cluster(Counted { cluster, probe })
     });
     three.corrupt_log();
-    assert!(three.await_repair().contains("is damaged at byte"));
+    assert!(three.await_repair().contains("is corrupt at byte"));
     let counts = || [&transports.opened, &transports.dropped].map(|counter| counter.load(Ordering::SeqCst));
     assert_eq!(counts(), [3, 0]);
 
-    // Its vote counts again.
+    // The repaired replica's vote counts again.
     stop([three.replicas[0].clone()]);
     until("a commit", || {
         outcome(three.third().propose("more".into())).ok()
@@ -381,16 +382,16 @@ fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let record = seen.clone();
     let stopped = three.third().status_when(move |status| {
-        record.lock().expect("no panic").push(status.revision);
+        record.lock().expect("lock should not be poisoned").push(status.revision);
         status.stopped.is_some()
     });
     three.inject(Fault::CorruptApply);
     three.await_repair();
     assert!(!stopped.is_ready());
     assert_eq!(outcome(three.third().stop()), Ok(()));
-    let last = outcome(stopped).expect("is satisfied");
+    let last = outcome(stopped).expect("condition should hold");
     assert_eq!(last.stopped, Some(StopReason::Requested));
-    assert!(seen.lock().expect("no panic").is_sorted());
+    assert!(seen.lock().expect("lock should not be poisoned").is_sorted());
 }
 
 #[test]
@@ -436,7 +437,7 @@ fn stop_interrupts_a_repair_and_releases_the_directory() {
         Err(ProposeError::Stopped)
     );
     assert!(three.dir.0.join("3/state/tally").exists());
-    stop([three.start(3).expect("starts again")]);
+    stop([three.start(3).expect("replica should restart")]);
 }
 
 #[test]
@@ -452,7 +453,7 @@ fn dropping_the_last_handle_interrupts_a_repair() {
 fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
     let mut three = Three::new("supervisor-open");
     stop(three.replicas.pop());
-    let fail_open = |error| *three.probe.open_error.lock().expect("no panic") = Some(error);
+    let fail_open = |error| *three.probe.open_error.lock().expect("lock should not be poisoned") = Some(error);
     fail_open(StorageError::fatal("permission denied"));
     let started = three.start(3).map(drop);
     assert!(matches!(
@@ -462,14 +463,14 @@ fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
     assert!(three.dir.0.join("3/state/tally").exists());
 
     fail_open(StorageError::Damaged("bad header".into()));
-    three.replicas.push(three.start(3).expect("is repaired"));
+    three.replicas.push(three.start(3).expect("repair should succeed"));
     assert_eq!(three.await_repair(), "bad header");
 }
 
 #[test]
 fn failed_restart_stops_the_replica() {
     let three = Three::new("supervisor-restart");
-    *three.probe.open_error.lock().expect("no panic") = Some(StorageError::fatal("no disk"));
+    *three.probe.open_error.lock().expect("lock should not be poisoned") = Some(StorageError::fatal("no disk"));
     three.inject(Fault::CorruptApply);
     let reason = until("the stop", || three.third().status().stopped);
     let expected = StopReason::RestartFailed {

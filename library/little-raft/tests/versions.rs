@@ -369,7 +369,7 @@ fn restored_backup_starts_at_the_given_version() {
     assert_too_old(on_disk(&dir).start_any(common::prepared(machine)), 2);
 }
 
-/// A state machine whose author has added `Command` variants without a new version.
+/// A state machine whose command type has gained variants without a version bump.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Careless<const KNOWS_TEXT: bool>;
 
@@ -415,7 +415,7 @@ fn undecodable_command_pauses_only_the_old_replica() {
     assert_eq!(error.kind, io::ErrorKind::Unsupported);
     assert!(error.message.contains("needs an upgrade"), "{error}");
 
-    // Replica 2 now needs its vote and its acknowledgements.
+    // Replica 2 now needs the paused replica's vote and acknowledgments.
     stop([two, three]);
     let two = cluster.start::<Careless<true>>(2);
     common::until("a command is committed", || {

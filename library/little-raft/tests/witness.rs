@@ -1,4 +1,5 @@
-//! Two full replicas and a witness, on real disks and sockets, and the requests that a witness refuses.
+//! Witnesses: a cluster of two full replicas and a witness on real disks and sockets, and the
+//! operations that a witness rejects.
 #![allow(missing_docs)]
 
 mod common;
@@ -34,37 +35,37 @@ fn described<M: RawStateMachine>(id: u64, members: &[(u64, String)], dir: &Path)
 
 fn full(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = described(id, members, dir);
-    builder.start(Journal::default).expect("it starts")
+    builder.start(Journal::default).expect("replica should start")
 }
 
 fn witness(members: &[(u64, String)], dir: &Path) -> Replica<Witness> {
     let builder = described(WITNESS, members, dir);
-    builder.start_witness().expect("it starts")
+    builder.start_witness().expect("witness should start")
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("it is read")
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
 }
 
 fn propose(replica: &Replica<Journal>, count: usize) {
     for number in 0..count {
-        outcome(replica.propose(format!("command {number}").into())).expect("a majority is up");
+        outcome(replica.propose(format!("command {number}").into())).expect("a majority should be up");
     }
 }
 
 fn leads(replica: &Replica<Journal>) {
-    until("it leads", || {
+    until("the replica is the leader", || {
         (replica.status().state == State::Leader).then_some(())
     });
 }
 
 fn follows(witness: &Replica<Witness>, leader: u64) {
-    until("it follows", || {
+    until("the witness follows the leader", || {
         (witness.status().leader == Some(ReplicaId(leader))).then_some(())
     });
 }
 
-/// A log on disk that the test can read while its replica runs.
+/// A storage whose log the test can read while the replica is running.
 struct Seen {
     log: WalStorage,
     reader: Arc<OnceLock<Arc<dyn LogReader>>>,
@@ -98,8 +99,8 @@ impl Watched {
         let log = WalStorage::new(dir.join(WITNESS.to_string()));
         let seen = reader.clone();
         let builder = described(WITNESS, members, dir).storage(Seen { log, reader: seen });
-        let replica = builder.start_witness().expect("it starts");
-        let reader = reader.get().expect("it was opened").clone();
+        let replica = builder.start_witness().expect("witness should start");
+        let reader = reader.get().expect("storage should be open").clone();
         Self { replica, reader }
     }
 
@@ -108,7 +109,7 @@ impl Watched {
     }
 
     fn drops(&self, index: u64) {
-        until("it is dropped", || (!self.has(index)).then_some(()));
+        until("the witness discards the entry", || (!self.has(index)).then_some(()));
     }
 }
 
@@ -129,10 +130,10 @@ fn two_full_replicas_and_a_witness_outlive_one_of_them() {
     follows(&witness.replica, 2);
     let begin = second.status().last;
     propose(&second, 50);
-    // The witness keeps all entries that only one full replica has, also after a restart.
+    // The witness keeps all entries that only one full replica has, even across a restart.
     let kept = |witness: &Watched| (begin + 1..=begin + 50).all(|index| witness.has(index));
     assert!(kept(&witness));
-    outcome(witness.replica.stop()).expect("nothing has failed");
+    outcome(witness.replica.stop()).expect("witness should stop cleanly");
     let witness = Watched::start(&members, &dir.0);
     follows(&witness.replica, 2);
     assert!(kept(&witness));
@@ -157,15 +158,15 @@ impl Three {
         let full = [1, 2].map(|id| in_memory(&hub, id).start(Journal::default));
         let witness = in_memory(&hub, WITNESS).start_witness();
         Self {
-            full: full.map(|started| Some(started.expect("it starts"))).into(),
-            witness: witness.expect("it starts"),
+            full: full.map(|started| Some(started.expect("replica should start"))).into(),
+            witness: witness.expect("witness should start"),
             hub,
             _bound: Bound::new(),
         }
     }
 
     fn at(&self, id: u64) -> &Replica<Journal> {
-        self.full[id as usize - 1].as_ref().expect("it runs")
+        self.full[id as usize - 1].as_ref().expect("replica should be running")
     }
 
     fn leader(&self) -> u64 {
@@ -184,7 +185,8 @@ fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
     builder.storage(MemoryStorage::new()).cluster(hub.link(id))
 }
 
-/// A replica receives from the witness the entries that only the witness and the dead leader had committed.
+/// The surviving replica receives from the witness the committed entries that only the witness and
+/// the failed leader had.
 #[test]
 fn a_witness_supplies_what_only_it_has_left() {
     let mut three = Three::new();
@@ -214,17 +216,17 @@ fn joiner<M: RawStateMachine>(id: u64, group: &Group) -> Builder<M> {
 #[test]
 fn a_witness_joins_and_leaves() {
     let group = Group::new(2);
-    let witness = joiner(WITNESS, &group).start_witness().expect("it starts");
+    let witness = joiner(WITNESS, &group).start_witness().expect("witness should start");
     let joins = MemberChange::new().add_witness(WITNESS, "x");
-    let joined = outcome(group.at(1).change_members(joins)).expect("it joins");
+    let joined = outcome(group.at(1).change_members(joins)).expect("witness should be added");
     assert!(joined.is_voter(ReplicaId(WITNESS)) && !joined.may_lead(ReplicaId(WITNESS)));
     let leader = group.leader();
     group.hub.isolate(3 - leader);
-    outcome(group.at(leader).propose("x".into())).expect("the witness acknowledges");
+    outcome(group.at(leader).propose("x".into())).expect("witness should complete the quorum");
     group.hub.heal();
     let away = MemberChange::new().remove(WITNESS);
-    outcome(group.at(leader).change_members(away)).expect("it leaves");
-    until("it stops", || witness.status().stopped);
+    outcome(group.at(leader).change_members(away)).expect("removal should succeed");
+    until("the witness stops", || witness.status().stopped);
 }
 
 #[test]
@@ -241,15 +243,15 @@ fn what_a_witness_cant_do_is_refused_with_the_reason() {
         (
             soon().set_priority(WITNESS, 1),
             ChangeError::Witness(id),
-            "replica 3 is a witness and can't lead",
+            "replica 3 is a witness and cannot become leader",
         ),
         (
             soon().remove(1).demote(2),
             ChangeError::NoVoters,
-            "keep a voter that is no witness",
+            "keep a voter that is not a witness",
         ),
     ] {
-        let refused = outcome(witness.change_members(change)).expect_err("it can't be done");
+        let refused = outcome(witness.change_members(change)).expect_err("change should be rejected");
         assert!(refused.to_string().contains(text), "{refused}");
         assert_eq!(refused, MembersError::Refused(error));
     }
@@ -265,7 +267,7 @@ fn who_is_a_witness_is_said_the_same_everywhere() {
     let start = |builder| {
         in_memory(builder)
             .start(Journal::default)
-            .expect_err("it can't")
+            .expect_err("start should fail")
     };
     for (error, text) in [
         (
@@ -278,14 +280,14 @@ fn who_is_a_witness_is_said_the_same_everywhere() {
         ),
         (
             start(three(1).bootstrap(|bootstrap| bootstrap.witnesses = [1, 2, 3].map(Into::into).into())),
-            "nobody could lead",
+            "all members are witnesses",
         ),
         (
             Replica::builder(1)
                 .members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")])
                 .start_witness()
-                .expect_err("it can't"),
-            "replica 1 is no witness of its group",
+                .expect_err("start should fail"),
+            "replica 1 is not a witness",
         ),
     ] {
         assert!(error.to_string().contains(text), "{error}");
@@ -304,13 +306,13 @@ fn who_is_a_witness_is_said_the_same_everywhere() {
     );
 }
 
-/// The stored membership decides whether a member is a witness, not the settings.
+/// The stored membership, rather than the settings, determines whether a member is a witness.
 #[test]
 fn a_member_stays_what_it_was_when_it_joined() {
     let dir = Dir::new("stays-a-witness");
     let members = members(3);
     stop([full(1, &members, &dir.0)]);
-    outcome(witness(&members, &dir.0).stop()).expect("nothing has failed");
+    outcome(witness(&members, &dir.0).stop()).expect("witness should stop cleanly");
     let at = |id: u64| {
         Replica::builder(id)
             .members(members.to_vec())
@@ -320,7 +322,7 @@ fn a_member_stays_what_it_was_when_it_joined() {
     let error = at(3)
         .start(Journal::default)
         .map(drop)
-        .expect_err("it is a witness");
+        .expect_err("a witness should not start as a full replica");
     assert!(
         matches!(error, StartError::IsWitness { id: ReplicaId(3) }),
         "{error}"
@@ -329,13 +331,13 @@ fn a_member_stays_what_it_was_when_it_joined() {
         .members(members.to_vec())
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let error = builder.data_dir(dir.0.join("1")).start_witness().map(drop);
-    let error = error.expect_err("it is none");
+    let error = error.expect_err("a full replica should not start as a witness");
     assert!(
         matches!(error, StartError::NoWitness { id: ReplicaId(1) }),
         "{error}"
     );
     let error = recover_group(dir.0.join("3"), &Recovery::accept_data_loss());
-    let error = error.expect_err("it has no state");
+    let error = error.expect_err("a witness should not be recoverable");
     assert!(matches!(error, RecoverError::Witness { .. }), "{error}");
 }
 
@@ -343,16 +345,16 @@ fn a_member_stays_what_it_was_when_it_joined() {
 fn who_joins_as_something_else_than_it_is_stops() {
     let group = Group::new(2);
     let full = joiner(3, &group).start(Journal::default);
-    let full = full.expect("it starts");
-    let witness = joiner(4, &group).start_witness().expect("it starts");
+    let full = full.expect("replica should start");
+    let witness = joiner(4, &group).start_witness().expect("witness should start");
     let changes = MemberChange::new()
         .add_witness(3, "x")
         .add(4, "y")
         .once_committed();
-    outcome(group.at(1).change_members(changes)).expect("they join");
+    outcome(group.at(1).change_members(changes)).expect("replicas should be added");
     let ends = [
-        until("it stops", || full.status().stopped),
-        until("it stops", || witness.status().stopped),
+        until("the full replica stops", || full.status().stopped),
+        until("the witness stops", || witness.status().stopped),
     ];
     for reason in ends {
         assert_eq!(reason, StopReason::RoleMismatch);
@@ -360,7 +362,8 @@ fn who_joins_as_something_else_than_it_is_stops() {
     }
 }
 
-/// The witness was stopped while it caught up. Its log ends before the removal of the full replica that had its id.
+/// The witness was stopped while catching up, so its log ends before the removal of the full
+/// replica that previously had its id.
 #[test]
 fn a_witness_starts_with_a_membership_of_a_former_replica() {
     let dir = Dir::new("former-replica");
@@ -373,11 +376,11 @@ fn a_witness_starts_with_a_membership_of_a_former_replica() {
             .data_dir(&dir.0);
         builder.cluster(MemoryCluster::new().link(WITNESS))
     };
-    let witness = builder().start_witness().expect("it starts");
-    outcome(witness.stop()).expect("nothing has failed");
+    let witness = builder().start_witness().expect("witness should start");
+    outcome(witness.stop()).expect("witness should stop cleanly");
 
     let mut log = WalStorage::new(&dir.0);
-    let identity = log.identity().expect("it is read").expect("it is there");
+    let identity = log.identity().expect("identity should be readable").expect("identity should exist");
     let former = Member {
         directory_id: Some(identity.directory_id ^ 1),
         ..Member::voter(WITNESS, "")
@@ -403,8 +406,8 @@ fn a_witness_starts_with_a_membership_of_a_former_replica() {
         directory_id: identity.directory_id,
         boot: 0,
     };
-    log.open(&bootstrap).expect("it opens");
-    log.append(&[write]).expect("it has room");
+    log.open(&bootstrap).expect("storage should open");
+    log.append(&[write]).expect("append should succeed");
     drop(log);
-    builder().start_witness().expect("it starts again");
+    builder().start_witness().expect("witness should restart");
 }

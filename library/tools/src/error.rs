@@ -1,4 +1,4 @@
-//! The error of quorum-loss recovery and of a restore.
+//! The error type for quorum-loss recovery and restore.
 
 use std::path::PathBuf;
 
@@ -6,73 +6,78 @@ use little_raft::error::StorageError;
 use little_raft_core::{Position, ReplicaId};
 use thiserror::Error;
 
-/// Why a group was not recovered or restored, or its survivor not looked at. Nothing was changed, unless the storage failed
-/// on the way: then calling it again goes on.
+/// An error returned by an inspection, a quorum-loss recovery or a restore.
+///
+/// Nothing was changed, unless the storage failed partway through. In that case, repeat the call to
+/// resume.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum RecoverError {
-    /// The directory holds no replica.
-    #[error("{} holds no replica; name the data directory of one that has run", dir.display())]
+    /// The directory contains no replica data.
+    #[error("{} contains no replica data; specify the data directory of a replica that has run before", dir.display())]
     NoReplica {
         /// The directory that was searched.
         dir: PathBuf,
     },
-    /// It is no member of its group, as far as it knows.
+    /// The replica is not part of the latest membership that it has stored.
     #[error(
-        "replica {replica} in {} is no member of its group, or has not heard of it yet; recover one that is",
+        "replica {replica} in {} is not a member according to its own log; recover from a replica \
+         that is a member",
         dir.display()
     )]
     NotAMember {
-        /// The replica.
+        /// The id of the replica.
         replica: ReplicaId,
         /// Its data directory.
         dir: PathBuf,
     },
-    /// It has no state.
+    /// The replica is a witness, which has no state.
     #[error(
-        "replica {replica} in {} is a witness, without a state that a group could go on from; recover a full replica",
+        "replica {replica} in {} is a witness and has no state to recover from; use a full replica",
         dir.display()
     )]
     Witness {
-        /// The replica.
+        /// The id of the replica.
         replica: ReplicaId,
         /// Its data directory.
         dir: PathBuf,
     },
-    /// It has no majority to lose.
+    /// The replica is the only voter, so it cannot have lost its quorum.
     #[error(
-        "replica {replica} in {} is the only voter of its group already; there is nothing to recover, start it",
+        "replica {replica} in {} is already the only voter; there is nothing to recover, start it \
+         normally",
         dir.display()
     )]
     Alone {
-        /// The replica.
+        /// The id of the replica.
         replica: ReplicaId,
         /// Its data directory.
         dir: PathBuf,
     },
-    /// The state machine is where the log can't go on from.
+    /// The position of the state machine does not match the log.
     #[error(
-        "the state machine is at {machine_at}, from where this replica's log, which begins after {begins_at} and ends at \
-         {last}, can't go on; recover another replica, or restore a backup"
+        "the state machine is at {machine_at}, which does not match this replica's log (after \
+         {begins_at}, up to {last}); recover another replica, or restore a backup"
     )]
     OtherMachine {
-        /// The last position that the machine has applied.
+        /// The last position that the state machine has applied.
         machine_at: Position,
         /// The position after which the log begins.
         begins_at: Position,
         /// The position of the log's last entry.
         last: Position,
     },
-    /// A restored group begins with what is restored and nothing else.
-    #[error("{} exists already; name a directory that is to be made", dir.display())]
+    /// The target directory of a restore already exists.
+    #[error("{} already exists; specify a new directory", dir.display())]
     Exists {
         /// The directory.
         dir: PathBuf,
     },
-    /// The directory has lost or altered what was flushed to it.
+    /// Synced data in the directory is missing or corrupt.
     #[error("{0}")]
     Damaged(String),
-    /// The directory can't be used: another process has it, a newer version wrote it, or the disk refuses.
+    /// The directory is locked by another process or was written by a newer version, or an I/O
+    /// error occurred.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }

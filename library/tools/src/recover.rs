@@ -1,8 +1,10 @@
-//! A group that has lost its majority for good: looked at, and given to the one replica that is left.
+//! Quorum-loss recovery: continues a cluster from one surviving replica after a majority is
+//! permanently lost.
 //!
-//! A majority of the old group may have decided what this replica never heard of, so nothing here is Raft's: it is an
-//! operator's decision. What makes it safe for everybody else is the new cluster id: whoever comes back of the old group
-//! is refused by handshake and core, and so can neither vote, lead, nor follow in the new one (P59).
+//! The lost majority may have committed entries that the survivor never received, so this is
+//! outside Raft's guarantees and requires an operator's decision. The recovered cluster gets a new
+//! id. If an old member returns, both the handshake and the core reject it, so it cannot vote, lead
+//! or follow in the new cluster.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -20,9 +22,9 @@ use little_raft::internals::now;
 use little_raft::internals::random;
 use little_raft_engine::newest_membership;
 
-/// The operator's explicit word, without which no group is recovered; see [`recover_group`].
+/// The options for [`recover_group`], which also confirm that the operator accepts data loss.
 #[derive(Clone, Debug)]
-#[must_use = "nothing is recovered before it is given to `recover_group`"]
+#[must_use = "this does nothing unless it is passed to `recover_group`"]
 pub struct Recovery {
     machine_at: Option<Position>,
     first_command: Option<Bytes>,
@@ -30,8 +32,8 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Says that what only the lost members had may be lost, and that what the group had not committed yet may count.
-    /// Stop all other members for good before you say so.
+    /// Confirms that entries stored only on the lost members may be lost, and that uncommitted
+    /// entries may be applied. Permanently stop all other members first.
     pub fn accept_data_loss() -> Self {
         Self {
             machine_at: None,
@@ -47,77 +49,84 @@ impl Recovery {
         self
     }
 
-    /// The first command that the recovered group applies, once, on every replica that it ever has. With it the state machine
-    /// can tell the time before the recovery from the time after. A crash leaves both the recovery and the command, or none.
+    /// Sets the first command that the recovered cluster applies. Every present and future replica
+    /// applies it exactly once, so the state machine can use it to detect the recovery. The command
+    /// is stored atomically with the recovery.
     pub fn first_command(mut self, command: impl Into<Bytes>) -> Self {
         self.first_command = Some(command.into());
         self
     }
 
-    /// The id of the new cluster, in place of a random one. No other cluster may ever get it.
+    /// Sets the id of the new cluster, which is random by default. It must never be used for
+    /// another cluster.
     pub fn cluster_id(mut self, id: u64) -> Self {
         self.cluster_id = Some(id);
         self
     }
 }
 
-/// The state of a stopped replica, to find the best of several survivors.
+/// The state of a stopped replica, for choosing among several survivors.
 ///
-/// The best is the one with the greatest [`last`](Self::last): positions order by term, then by index.
+/// Choose the one with the greatest [`last`](Self::last). Positions are ordered by term, then by
+/// index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Survivor {
-    /// The replica.
+    /// The id of the replica.
     pub replica: ReplicaId,
-    /// Its cluster.
+    /// The id of its cluster.
     pub cluster: u64,
-    /// The newest term it has seen.
+    /// The highest term that it has seen.
     pub term: u64,
-    /// The position of its log's last entry. Later entries, which only the others have, are not here.
+    /// The position of the last entry in its log. Other replicas may have later entries.
     pub last: Position,
-    /// Up to which index it knows the log to be committed. More may be: all up to `last`.
+    /// The stored commit index. Entries up to `last` may also have been committed.
     pub committed: u64,
-    /// Its newest snapshot.
+    /// The position of its newest snapshot.
     pub snapshot: Option<Position>,
-    /// The members, as far as it knows.
+    /// The latest membership that it has stored.
     pub membership: Membership,
-    /// An unfinished write was found at the log's end, which the next start cuts off: it was never acknowledged.
+    /// Whether the log ends in a torn write. The write was never acknowledged, and is truncated at
+    /// the next startup.
     pub is_torn: bool,
-    /// A recovery was cut short by a crash: the replica is `cluster`'s already, and the next start, or another
-    /// [`recover_group`], does the rest.
+    /// Whether a crash interrupted a recovery. The replica already belongs to `cluster`, and the
+    /// next startup or another call to [`recover_group`] completes the recovery.
     pub is_unfinished: bool,
 }
 
-/// A group that was recovered.
+/// The result of a quorum-loss recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovered {
-    /// The survivor's state before the recovery. All up to `survivor.last` counts as committed now.
+    /// The survivor's state before the recovery. All entries up to `survivor.last` are now
+    /// committed.
     pub survivor: Survivor,
-    /// The new cluster.
+    /// The id of the new cluster.
     pub cluster: u64,
     /// Its only member.
     pub member: Member,
 }
 
-/// Looks at the data directory of a stopped replica, and changes nothing; to compare survivors before one of them is
-/// given to [`recover_group`].
+/// Reads the data directory of a stopped replica without modifying it. Use it to compare survivors
+/// before passing one to [`recover_group`].
 ///
 /// # Errors
-/// If there is no replica, it runs, or its log is damaged. Each error says what to do.
+///
+/// Fails if the directory contains no replica, the replica is running, or its log is corrupt.
 pub fn inspect_group(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
     Ok(Found::read(Around::here(), dir.as_ref())?.survivor)
 }
 
-/// Recovers a group that has lost its majority for good: makes the replica in the data directory `dir`, which must be
-/// stopped, the only voter of a new cluster. Add members to it as to any other, once it runs.
+/// Recovers a cluster that has permanently lost its majority, by making the stopped replica in
+/// `dir` the only voter of a new cluster. Once it is running, add members as usual.
 ///
-/// Everything in its log counts as committed from then on. That is what may be wrong: what only the lost members had is
-/// lost, also if it was acknowledged, and what was not committed yet may be applied. The old members can't come back:
-/// the cluster is another, and they are refused. Add them anew with new directories.
+/// Every entry in its log becomes committed. As a result, acknowledged writes that only the lost
+/// members had are lost, and previously uncommitted entries may be applied. The old members are
+/// rejected because the cluster id changes, so add them again with empty data directories.
 ///
-/// A crash at any step leaves the old cluster or the new one, and calling it again completes it. On a directory that was
-/// recovered and has no other voter, it changes nothing.
+/// The operation is crash-safe and idempotent. A crash leaves either the old or the new cluster,
+/// and calling the function again completes the recovery. It has no effect on a recovered directory
+/// that has no other voter.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../little-raft/doc/three.rs"));
@@ -150,8 +159,9 @@ pub fn inspect_group(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
 /// ```
 ///
 /// # Errors
-/// If there is no replica, it runs, its log is damaged, it is no member of its group, or it is the only voter anyway.
-/// Nothing was changed then. Each error says what to do.
+///
+/// Fails without changing anything if the directory contains no replica, or if the replica is
+/// running, has a corrupt log, is not a member, or is already the only voter.
 pub fn recover_group(
     dir: impl AsRef<Path>,
     recovery: &Recovery,
@@ -159,13 +169,13 @@ pub fn recover_group(
     recover_group_around(Around::here(), dir.as_ref(), recovery)
 }
 
-/// The disk, clock and randomness that a recovery uses. A simulator brings its own.
+/// The disk, clock and randomness that a recovery uses. The simulator supplies its own.
 pub struct Around {
-    /// The disk with the directory.
+    /// The disk that holds the data directory.
     pub disk: Arc<dyn Disk>,
-    /// The time, in nanoseconds since 1970.
+    /// The current time, in nanoseconds since the Unix epoch.
     pub wall: u64,
-    /// A random number, for the new cluster.
+    /// A random number for the id of the new cluster.
     pub random: u64,
 }
 
@@ -179,10 +189,11 @@ impl Around {
     }
 }
 
-/// As [`recover_group`], anywhere.
+/// Like [`recover_group`], but with a custom environment.
 ///
 /// # Errors
-/// As there.
+///
+/// See [`recover_group`].
 pub fn recover_group_around(
     around: Around,
     dir: &Path,
@@ -206,13 +217,14 @@ pub fn recover_group_around(
     found.rewrite(own, recovery)
 }
 
-/// A directory, locked, and what is in it.
+/// A locked data directory and its contents.
 struct Found {
     around: Around,
     dir: PathBuf,
     log: little_raft_wal::Survivor,
     restored: Restored,
-    /// A received snapshot that the log doesn't reach: after a crash it is what the replica begins with.
+    /// A received snapshot that is ahead of the log because of a crash. The replica would start
+    /// from it.
     ahead: Option<Base>,
     survivor: Survivor,
 }
@@ -309,11 +321,11 @@ impl Found {
         })
     }
 
-    /// Checks what a start would check, while nothing is changed yet.
+    /// Runs the checks of a startup before anything is modified.
     fn check_machine(&self, recovery: &Recovery) -> Result<(), RecoverError> {
         let begins_at = self.restored.base.position;
         let is_in_log = |at: Position| has(&self.restored, at) || self.survivor.last == at;
-        // A start replaces the state only by a snapshot that is newer.
+        // Startup only replaces the state with a newer snapshot.
         let is_replaced = |at: Position| {
             let snapshot = self.survivor.snapshot;
             snapshot.is_some_and(|snapshot| snapshot.index >= begins_at.index && snapshot.index > at.index)
@@ -334,7 +346,8 @@ impl Found {
             members: vec![own.clone()],
             timing: self.survivor.membership.timing,
         };
-        // Random: two survivors that are both recovered, by mistake, must not become one cluster.
+        // The id is random, so that two survivors that are both recovered by mistake do not form
+        // one cluster.
         let drawn = recovery.cluster_id.unwrap_or(self.around.random);
         let is_other = drawn != self.survivor.cluster;
         let cluster = if is_other { drawn } else { !drawn };
@@ -354,7 +367,8 @@ impl Found {
         })
     }
 
-    /// As if the replica had been elected in a term of its own, had appended this and committed it.
+    /// Returns the write that the replica would make if it won a new term alone and committed
+    /// `membership`.
     fn alone(&self, membership: &Membership, recovery: &Recovery) -> Write {
         let term = self.survivor.term + 1;
         let newest = self.restored.tail.last().map_or(0, |entry| entry.time);
@@ -381,18 +395,19 @@ impl Found {
     }
 }
 
-/// Whether the log has this entry, or begins after it.
+/// Returns whether the log contains the entry at `at`, or starts right after it.
 fn has(log: &Restored, at: Position) -> bool {
     log.term_at(at.index) == Some(at.term)
 }
 
-/// Whether a snapshot there is newer than the log, or contradicts it: received whole, and the log not begun after it yet.
+/// Returns whether a snapshot at `at` is ahead of the log or conflicts with it. This happens if it
+/// was fully received but the log was not reset yet.
 fn is_ahead(log: &Restored, at: Position) -> bool {
     at.index >= log.base.position.index && !has(log, at)
 }
 
-/// Damaged ones are passed over, as a start does, unless the log doesn't reach them: then this replica is less than it
-/// was.
+/// Returns the newest intact snapshot. Corrupt snapshots are skipped as at startup, unless one is
+/// ahead of the log, in which case the replica has lost data.
 fn newest_snapshot(
     snapshots: &SnapshotStore,
     log: &Restored,
@@ -414,7 +429,7 @@ fn last(log: &Restored) -> Position {
     Position::new(log.last, run.term)
 }
 
-/// One that nobody proposed.
+/// Creates an entry that has no proposer.
 pub(crate) fn entry(position: Position, kind: EntryKind, time: u64, payload: Bytes) -> Entry {
     Entry {
         position,
@@ -438,8 +453,8 @@ impl fmt::Display for Survivor {
         } = self;
         write!(
             f,
-            "replica {replica} of cluster {cluster:016x}: its log ends at {last}, is known to be committed up to \
-             {committed}, and the newest term it has seen is {term}"
+            "replica {replica} of cluster {cluster:016x}: the log ends at {last}, the commit \
+             index is at least {committed}, and the highest term seen is {term}"
         )
     }
 }

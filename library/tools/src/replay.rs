@@ -1,4 +1,4 @@
-//! Applies exported entries to a state machine that belongs to no replica.
+//! Applies exported entries to a standalone state machine.
 
 use little_raft_engine::raw::Kind;
 use std::io::{self, Cursor, Read};
@@ -8,16 +8,19 @@ use little_raft_core::{Base, Entry, EntryKind, Position};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{ApplierConfig, Replicated, read_with};
 
-/// A state machine that goes through the past of a group, by the code that a replica uses. So sessions and timers have the same effect.
+/// Replays a cluster's log into a state machine. It uses the same code as a replica, so sessions
+/// and timers behave identically.
 pub struct Replay<M> {
     state: Replicated<M>,
 }
 
 impl<M: RawStateMachine> Replay<M> {
-    /// Brings a new machine to the [exported snapshot](little_raft::internals::ExportedSnapshot) at `position`.
+    /// Restores a new state machine from the [exported
+    /// snapshot](little_raft::internals::ExportedSnapshot) at `position`.
     ///
     /// # Errors
-    /// If the snapshot is damaged, and those of the stream and the machine.
+    ///
+    /// Fails if the snapshot is corrupt or unreadable, or if the state machine fails.
     pub fn begin(
         mut machine: M,
         position: Position,
@@ -43,15 +46,18 @@ impl<M: RawStateMachine> Replay<M> {
     /// Applies the next entry.
     ///
     /// # Errors
-    /// If it is not the next one, is damaged, or is of a newer version. The machine must not be used then.
+    ///
+    /// Fails if the entry is out of order, is corrupt, or needs a newer version. The state machine
+    /// must not be used afterwards.
     pub fn apply(&mut self, entry: &Entry) -> io::Result<()> {
         let (at, next) = (self.position(), entry.position);
         if Some(next.index) != at.index.checked_add(1) {
-            let text = format!("the entry at {next} doesn't follow the one at {at}");
+            let text = format!("the entry at {next} does not follow the one at {at}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         let applied = match entry.kind {
-            // Digests are for replicas. A later version of the machine may compute others, and must still be able to go back.
+            // Ignore digests, because a later version of the state machine may compute them
+            // differently and must still be able to replay old entries.
             EntryKind::Digest => self.state.apply(&Entry {
                 kind: EntryKind::Noop,
                 ..entry.clone()
@@ -65,27 +71,28 @@ impl<M: RawStateMachine> Replay<M> {
     /// Call it periodically, and after the last entry.
     ///
     /// # Errors
-    /// The machine's.
+    ///
+    /// Returns any error from the state machine.
     pub fn commit(&mut self) -> io::Result<()> {
         self.state.commit().map_err(io::Error::other)
     }
 
-    /// The position of the last applied entry.
+    /// Returns the position of the last applied entry.
     pub fn position(&self) -> Position {
         self.state.position()
     }
 
-    /// The time of the last applied command, in nanoseconds since 1970.
+    /// Returns the time of the last applied command, in nanoseconds since the Unix epoch.
     pub fn time(&self) -> u64 {
         self.state.time()
     }
 
-    /// The cluster version that is in effect after the last applied entry.
+    /// Returns the cluster version in effect after the last applied entry.
     pub fn cluster_version(&self) -> u32 {
         self.state.versions().cluster()
     }
 
-    /// The state machine.
+    /// Returns the state machine.
     pub fn machine(&self) -> &M {
         &self.state.machine
     }

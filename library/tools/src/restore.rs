@@ -1,8 +1,9 @@
-//! A group that begins with a state from elsewhere: a backup's.
+//! Bootstraps a new cluster from a backup.
 //!
-//! Each member's directory is made by itself, with nobody to ask. So that all become one cluster, and another than any
-//! before, the cluster's id is made of token and members, as ever, and of the name of the state. The log begins after an
-//! entry that never was: who joins later can't be brought up to date by the log alone, and gets the state by a snapshot.
+//! Each member's data directory is created independently. The cluster id is derived from the token,
+//! the members and the name of the backup, so that all members compute the same id and it differs
+//! from that of any earlier cluster. The log starts at a synthetic snapshot index, so members that
+//! join later always receive a snapshot.
 
 use little_raft_engine::library_state;
 use std::fmt;
@@ -27,10 +28,10 @@ use little_raft_engine::raw::{LibraryState, RawStateMachine};
 use little_raft_engine::storage::{Identity, Storage, save};
 use little_raft_engine::{FullSnapshot, Sessions, Versions};
 
-/// The position after which the log of a restored group begins.
+/// The position after which the log of a restored cluster starts.
 const BEGIN: Position = Position::new(1, 1);
 
-/// One member of a group that begins with a state from elsewhere; see [`restore_group`].
+/// The options for restoring one member of a cluster from a backup; see [`restore_group`].
 #[derive(Clone, Debug)]
 pub struct Restoration {
     replica: ReplicaId,
@@ -45,8 +46,8 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// Member `replica` of a group of `members`, which begins with the state that is named `state`: by its checksum, so
-    /// that no other has that name.
+    /// Creates the options for member `replica` of a cluster of `members`. `state` must uniquely
+    /// identify the backup, for example by its checksum.
     pub fn new(
         replica: impl Into<ReplicaId>,
         members: impl IntoIterator<Item = (impl Into<ReplicaId>, impl Into<String>)>,
@@ -68,21 +69,22 @@ impl Restoration {
     }
 
     /// Sets the [token](little_raft::config::BootstrapOptions::token) that the replica will be
-    /// started with. To restore the same state with the same members again, use another token.
+    /// started with. To restore the same backup with the same members again, use a different token.
     pub fn cluster_token(mut self, token: impl Into<String>) -> Self {
         self.token = token.into();
         self
     }
 
-    /// The first command that the group applies, once, on every replica that it ever has. Its time is the beginning of 1970.
-    /// Give all members the same.
+    /// Sets the first command that the cluster applies. Every present and future replica applies it
+    /// exactly once, with the Unix epoch as its time. Use the same command on all members.
     pub fn first_command(mut self, command: impl Into<Bytes>) -> Self {
         self.first_command = Some(command.into());
         self
     }
 
-    /// The id of the new cluster, in place of one that is made of token, members and state. Draw it at random, and give all members the
-    /// same. Nothing then checks that they have the same state and members.
+    /// Sets the id of the new cluster, instead of deriving it from the token, members and backup.
+    /// Choose it at random, and use the same id on all members. With an explicit id, nothing
+    /// verifies that they have the same backup and members.
     pub fn cluster_id(mut self, id: u64) -> Self {
         self.cluster_id = Some(id);
         self
@@ -97,23 +99,25 @@ impl Restoration {
         self
     }
 
-    /// The replica whose directory is made.
+    /// Returns the id of the replica that is being restored.
     pub fn replica(&self) -> ReplicaId {
         self.replica
     }
 
-    /// Whether that replica is one of the members. If not, the restore is refused.
+    /// Returns whether that replica is one of the members. If it is not, the restore fails.
     pub fn is_member(&self) -> bool {
         self.members.iter().any(|member| member.id == self.replica)
     }
 
-    /// A hash of the token and the members. It is the id of a group that begins with them, and without a state.
+    /// Returns a hash of the token and the members, which is the id that the cluster would have if
+    /// it were bootstrapped empty.
     pub fn members_hash(&self) -> u64 {
         cluster_id(&self.token, &self.members)
     }
 
-    /// The position and library state that the state machine must have stored with its state before its replica starts, as if
-    /// [`commit`](little_raft::raw::DurableStateMachine::commit) had been called with them.
+    /// Returns the position and library state that the state machine must store before its replica
+    /// starts, as if they had been passed to
+    /// [`commit`](little_raft::raw::DurableStateMachine::commit).
     pub fn machine_at(&self) -> (Position, LibraryState) {
         let mut sessions = Sessions::default();
         sessions.versions = self.versions.clone();
@@ -135,7 +139,8 @@ impl Restoration {
         self.cluster_id.unwrap_or(cluster_id(&token, &self.members))
     }
 
-    /// The log begins after the state, in a term that nobody led.
+    /// Returns the write that starts the log after the restored state, in a term that never had a
+    /// leader.
     fn beginning(&self) -> Write {
         Write {
             number: 0,
@@ -145,14 +150,14 @@ impl Restoration {
         }
     }
 
-    /// All members have it from the start, so it is committed.
+    /// Returns the first entry, which is committed because all members start with it.
     fn first_entry(&self) -> Write {
         let (kind, payload) = match &self.first_command {
             Some(command) => (EntryKind::Command, command.clone()),
             None => (EntryKind::Noop, Bytes::new()),
         };
         let position = Position::new(self.begin.index + 1, self.begin.term);
-        // The time is the same for all.
+        // The timestamp must be the same on all members.
         let entry = entry(position, kind, 0, payload);
         Write {
             number: 0,
@@ -172,14 +177,16 @@ fn hard_state(committed: Position) -> HardState {
     }
 }
 
-/// Makes the data directory of one member of a group that begins with a state from elsewhere, and returns the new
-/// cluster's id. Do so for a majority of the members at least, each with the same [`Restoration`] but for its replica;
-/// then start them as any new group. The directory must not be there yet; after a failure or a crash it is to be
-/// removed, and made again.
+/// Creates the data directory for one member of a cluster that is restored from a backup, and
+/// returns the new cluster id.
 ///
-/// It is for durable machines: put the state into the machine's own storage, as being at
-/// [`Restoration::machine_at`]. Members of whatever the state was copied from are refused, and so is who was restored
-/// from another one.
+/// Call it for at least a majority of the members, with [`Restoration`]s that differ only in the
+/// replica id, and then start the members as usual. The directory must not exist yet. After a
+/// failure or crash, remove it and try again.
+///
+/// This function is for durable state machines: store the backup in the state machine's own
+/// storage, at [`Restoration::machine_at`]. The new cluster rejects members of the original
+/// cluster, and members that were restored from a different backup.
 ///
 /// ```
 /// use little_raft_tools::restore::{Restoration, restore_group};
@@ -188,8 +195,8 @@ fn hard_state(committed: Position) -> HardState {
 /// # let dir = std::env::temp_dir().join(format!("little-raft-restored-{}", std::process::id()));
 /// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
 /// let restoration = Restoration::new(1, members, "9f86d081"); // the backup's checksum
-/// let cluster = restore_group(&dir, &restoration)?; // on the others with 2 and 3: it is the same
-/// let (position, library) = restoration.machine_at(); // to be stored with the backup's state
+/// let cluster = restore_group(&dir, &restoration)?; // the same for members 2 and 3
+/// let (position, library) = restoration.machine_at(); // store these with the restored state
 /// # std::fs::remove_dir_all(&dir).expect("it was made");
 /// # drop((cluster, position, library));
 /// # Ok(())
@@ -197,7 +204,8 @@ fn hard_state(committed: Position) -> HardState {
 /// ```
 ///
 /// # Errors
-/// If there is something, or the disk refuses.
+///
+/// Fails if the replica is not a member, the directory already exists, or an I/O error occurs.
 pub fn restore_group(
     dir: impl AsRef<Path>,
     restoration: &Restoration,
@@ -207,14 +215,16 @@ pub fn restore_group(
 }
 
 impl<M: RawStateMachine> Replay<M> {
-    /// Does what [`restore_group`] does, for a group that begins with this state. It works for all machines, since the directory gets a
-    /// snapshot. The log goes on above [`position`](Self::position).
+    /// Like [`restore_group`], but bootstraps the cluster from the replayed state. It writes a
+    /// snapshot into the directory, so it works for any state machine. The log continues after
+    /// [`position`](Self::position).
     ///
-    /// `new` is the empty machine with which the replica will be started. If it has a
-    /// [stager](little_raft::raw::DurableStateMachine::stager), that receives the data.
+    /// `new` is the empty state machine that the replica will be started with. If it has a
+    /// [stager](little_raft::raw::DurableStateMachine::stager), the stager receives the data.
     ///
     /// # Errors
-    /// Those of [`restore_group`], and those of both machines.
+    ///
+    /// Returns the errors of [`restore_group`], and any error from either state machine.
     pub fn restore_group(
         &self,
         dir: impl AsRef<Path>,
@@ -242,7 +252,7 @@ impl<M: RawStateMachine> Replay<M> {
     }
 }
 
-/// As if it had been started by those settings, which it is to be started by.
+/// Creates the directory as if the replica had been bootstrapped with these settings.
 fn make(dir: &Path, restoration: &Restoration) -> Result<WalStorage, RecoverError> {
     let replica = restoration.replica;
     if !restoration.is_member() {
@@ -264,7 +274,7 @@ fn make(dir: &Path, restoration: &Restoration) -> Result<WalStorage, RecoverErro
     Ok(storage)
 }
 
-/// To a cluster that nobody can take for another.
+/// Assigns the directory its new, unique cluster id.
 fn rename(dir: PathBuf, restoration: &Restoration) -> Result<u64, RecoverError> {
     let found = Survivor::read(Arc::new(RealDisk), &dir, Options::default())?;
     let Some(found) = found else {

@@ -1,5 +1,5 @@
-//! Measures appends. Each entry has 256 bytes and is durable before the next one. Prints the median time of an append,
-//! and that of a plain write and flush of as many bytes into a file prepared in the same way.
+//! Measures the latency of durable appends of one 256-byte entry. Prints the median, and that of a
+//! plain write and fsync of the same size to a preallocated file.
 //!
 //! `cargo run --release -p littleraft-wal --example append -- DIR [COUNT]`
 
@@ -19,7 +19,7 @@ const BATCH_BYTES: usize = 376;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
-    let dir = PathBuf::from(arguments.next().ok_or("give a directory")?);
+    let dir = PathBuf::from(arguments.next().ok_or("missing directory argument")?);
     let count: u64 = arguments.next().map_or(Ok(1000), |count| count.parse())?;
     let (mut log, mut bare) = (Log::open(&dir)?, Bare::open(&dir.join("bare"), count)?);
     let (mut appends, mut writes) = (Vec::new(), Vec::new());
@@ -28,7 +28,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         writes.push(timed(|| bare.append(index))?);
     }
     let (append, write) = (median(appends), median(writes));
-    println!("append {append:?}, bare write and flush {write:?}");
+    println!("append {append:?}, plain write and fsync {write:?}");
     Ok(())
 }
 
@@ -45,7 +45,7 @@ impl Log {
         let (mut wal, recovered) =
             Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap)?;
         if recovered.identity.boot > 1 {
-            return Err("give a new directory".into());
+            return Err("the directory already contains a log".into());
         }
         wal.maintenance()?;
         Ok(Self(wal))

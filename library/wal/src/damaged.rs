@@ -1,4 +1,4 @@
-//! The directory of a replica that is about to give up its data.
+//! Inspects a corrupt data directory before its data is discarded.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -14,18 +14,20 @@ use crate::recovery::readable_part;
 use crate::segment::segment_number;
 use crate::wal::Wal;
 
-/// The part of a stopped replica's directory that can still be read. The directory is locked as long as this value lives.
+/// The readable part of a stopped replica's data directory, which stays locked until this value is
+/// dropped.
 #[derive(Default)]
 pub struct DamagedDirectory {
-    /// The replica that the directory belongs to, if that can be read.
+    /// The replica's identity, if it is readable.
     pub identity: Option<Identity>,
-    /// The hard state before the first damage.
+    /// The hard state before the first corruption.
     pub hard_state: HardState,
-    /// The position after which the log begins, as far as it can be read.
+    /// The position after which the readable log starts.
     pub base: Position,
-    /// The last entry before the first damage.
+    /// The last entry before the first corruption.
     pub last: Position,
-    /// The names of the log's files and folders. If they are removed in this order, what is left is damaged until nothing is left.
+    /// The names of the log's files and subdirectories, in deletion order. In this order, a
+    /// partially deleted log is always detected as corrupt.
     pub names: Vec<String>,
     _lock: Option<Box<dyn DiskLock>>,
 }
@@ -37,7 +39,9 @@ impl DamagedDirectory {
     /// and an operator who moves it back would otherwise move it into the new one.
     ///
     /// # Errors
-    /// If the directory cannot be locked, or an I/O error occurs. [`OpenError::Locked`] means that the replica is running.
+    ///
+    /// Fails if the directory cannot be locked, or an I/O error occurs. [`OpenError::Locked`] means
+    /// that the replica is running.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, OpenError> {
         let failed = |error| OpenError::io(dir, error);
         if disk
@@ -73,7 +77,8 @@ fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, 
     }
 }
 
-/// Returns when a file of the log is removed. The manifest goes first and the identity last: one without the other is damage.
+/// Returns a file's rank in the deletion order. The manifest is first and the identity last,
+/// because one without the other counts as corruption.
 fn turn(name: &str) -> Option<u8> {
     match name {
         "manifest" => Some(0),

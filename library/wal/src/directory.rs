@@ -1,5 +1,5 @@
-//! The data directory at a start: locks it, creates its files if it is new, removes leftovers, and makes the found
-//! state durable.
+//! Prepares the data directory at startup: locks it, creates its files if it is new, removes
+//! leftover files, and syncs the recovered state.
 
 use std::io;
 use std::ops::Range;
@@ -32,7 +32,8 @@ pub(crate) fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, Ope
     })
 }
 
-/// Creates the files of a new directory. Boot number 0 marks them as unfinished until the first start has raised it.
+/// Creates the files of a new directory. Incarnation number 0 marks them as unfinished until the
+/// first startup increments it.
 pub(crate) fn create(
     disk: &dyn Disk,
     dir: &Path,
@@ -45,7 +46,7 @@ pub(crate) fn create(
         .iter()
         .any(|name| name == "manifest" || segment_number(name).is_some());
     if no_identity && logs {
-        let what = "the file is missing, though there is a log";
+        let what = "the file is missing, but a log exists";
         return Err(Damage::new(dir.join("identity"), 0, what).into());
     }
     let identity = bootstrap.unfinished();
@@ -91,11 +92,12 @@ fn make_first_segment(
     disk.sync_dir(dir)
 }
 
-/// Makes the recovered state durable before anything is built on it. Returns the files that can be recycled.
+/// Syncs the recovered state before anything depends on it, and returns the files that can be
+/// recycled.
 ///
-/// A killed process can leave its last write in the page cache, where it can be read although it is not durable. After
-/// a failed flush the page cache may even keep it and never write it. So the manifest and the newest batch are written
-/// again and flushed.
+/// A killed process can leave its last write in the page cache, where it is readable but not
+/// durable. After a failed fsync, the page cache may never write it back. The manifest and the
+/// newest batch are therefore rewritten and synced.
 pub(crate) fn make_durable(
     disk: &dyn Disk,
     dir: &Path,
@@ -104,7 +106,8 @@ pub(crate) fn make_durable(
     newest_batch: Option<(&Segment, Range<u64>)>,
     options: &Options,
 ) -> Result<Vec<PathBuf>, OpenError> {
-    // The manifest comes first: on the disk it may still list files that are removed below.
+    // Sync the manifest first, because its on-disk version may still list files that are removed
+    // below.
     manifest
         .write_again()
         .map_err(|error| OpenError::io(manifest.path(), error))?;
@@ -122,7 +125,7 @@ fn write_again(active: &Segment, batch: Range<u64>) -> io::Result<()> {
     active.file.sync_data()
 }
 
-/// Removes the files that a crash has left and the manifest does not list. Returns those that can be recycled.
+/// Removes unlisted files that a crash has left, and returns those that can be recycled.
 fn remove_leftovers(
     disk: &dyn Disk,
     dir: &Path,
@@ -157,8 +160,8 @@ fn remove_leftovers(
     Ok(recycled)
 }
 
-/// Refuses an unlisted segment that was begun. A segment is listed before it is begun, so the manifest has lost a
-/// change.
+/// Rejects an unlisted segment that has been used. Segments are listed before use, so the manifest
+/// must have lost an update.
 fn check_unlisted(
     disk: &dyn Disk,
     path: &Path,
@@ -177,7 +180,7 @@ fn check_unlisted(
     match read_header(&segment, directory_id)? {
         Some(_) => {
             let what = format!(
-                "it does not list {} any more, which was begun",
+                "the manifest does not list {}, which contains data",
                 path.display()
             );
             Err(Damage::new(manifest, 0, what).into())

@@ -1,5 +1,5 @@
-//! The few disk operations that the log needs, as traits. A simulator implements them with a disk that loses, tears and
-//! damages data.
+//! Traits for the file system operations that the log needs. The simulator implements them with a
+//! disk that loses, tears and corrupts data.
 
 use std::io;
 use std::path::Path;
@@ -7,60 +7,70 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
-/// A disk. It gets paths exactly as the caller built them.
+/// A file system. Paths are passed exactly as the caller built them.
 ///
-/// Nothing is durable before it is flushed: [`DiskFile::sync_data`] flushes a file's bytes, [`Disk::sync_dir`] the
-/// names in a directory.
+/// Nothing is durable until it is synced: [`DiskFile::sync_data`] syncs a file's contents, and
+/// [`Disk::sync_dir`] syncs a directory's entries.
 pub trait Disk: Send + Sync + 'static {
     /// Opens an existing file for reading and writing.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`] if there is none, and any other error of the operating system.
+    ///
+    /// Returns [`io::ErrorKind::NotFound`] if the file does not exist, or any other I/O error.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Creates an empty file. Truncates the file if it exists.
+    /// Creates an empty file, truncating it if it exists.
     ///
     /// # Errors
-    /// Any error of the operating system.
+    ///
+    /// Returns any I/O error.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Renames a file within its directory. Replaces an existing file of that name.
+    /// Renames a file within its directory, replacing any existing file with the new name.
     ///
     /// # Errors
-    /// Any error of the operating system.
+    ///
+    /// Returns any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file's name. Whoever has the file open can still use it.
+    /// Unlinks a file. Open handles remain usable.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`] if there is none, and any other error of the operating system.
+    ///
+    /// Returns [`io::ErrorKind::NotFound`] if the file does not exist, or any other I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Returns the names of the files and directories in `dir`, in rising order.
+    /// Returns the sorted names of the files and directories in `dir`.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`] if there is no such directory, and any other error of the operating system.
+    ///
+    /// Returns [`io::ErrorKind::NotFound`] if the directory does not exist, or any other I/O error.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Makes the names in `dir` durable.
+    /// Makes the entries of `dir` durable.
     ///
     /// # Errors
-    /// Any error of the operating system.
+    ///
+    /// Returns any I/O error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Creates `dir` and its missing parents, durably. An existing directory is left as it is.
+    /// Durably creates `dir` and its missing parents. An existing directory is left unchanged.
     ///
     /// # Errors
-    /// Any error of the operating system.
+    ///
+    /// Returns any I/O error.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Takes the exclusive lock at `path`. The lock lasts until the returned value is dropped or the process ends.
+    /// Acquires an exclusive lock on `path`, which is held until the returned value is dropped or
+    /// the process exits.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if somebody else holds it, and any other error of the operating system.
+    ///
+    /// Returns [`io::ErrorKind::WouldBlock`] if the lock is already held, or any other I/O error.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
 
-    /// Returns the free space of the disk that has `dir`, in bytes, or `None` if that is unknown.
+    /// Returns the free space in bytes on the file system that contains `dir`, or `None` if it is
+    /// unknown.
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
         let _ = dir;
         None
@@ -69,48 +79,55 @@ pub trait Disk: Send + Sync + 'static {
 
 /// An open file.
 pub trait DiskFile: Send + Sync {
-    /// Writes all of `bytes` at `offset`, in a single write if the operating system accepts it whole.
+    /// Writes all of `bytes` at `offset`, with a single system call if possible.
     ///
     /// # Errors
-    /// Any error of the operating system. It is then unknown how much was written.
+    ///
+    /// Returns any I/O error, after which it is unknown how much was written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Fills `buffer` from `offset` on. Returns the number of bytes read, which is smaller than the buffer only at the
-    /// end of the file.
+    /// Fills `buffer` starting at `offset`. Returns the number of bytes read, which is less than
+    /// the buffer's length only at the end of the file.
     ///
     /// # Errors
-    /// Any error of the operating system.
+    ///
+    /// Returns any I/O error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Makes the file's length and everything written so far durable (`fdatasync`).
+    /// Makes the file's length and contents durable (`fdatasync`).
     ///
     /// # Errors
-    /// Any error of the operating system. What was written since the last flush can't be trusted after that (rule 2).
+    ///
+    /// Returns any I/O error, after which the data written since the last sync cannot be trusted.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Reserves space for `bytes` bytes and makes the file that long. Bytes that were never written read as zeros.
+    /// Preallocates the file and extends it to `bytes` bytes. Unwritten bytes read as zeros.
     ///
     /// # Errors
-    /// [`io::ErrorKind::StorageFull`] if there is no room; [`io::ErrorKind::Unsupported`] if the file system can't.
+    ///
+    /// Returns [`io::ErrorKind::StorageFull`] if the disk is full, and
+    /// [`io::ErrorKind::Unsupported`] if the file system cannot preallocate.
     fn reserve(&self, bytes: u64) -> io::Result<()>;
 
     /// Returns the length in bytes.
     ///
     /// # Errors
-    /// Any error of the operating system.
+    ///
+    /// Returns any I/O error.
     fn length(&self) -> io::Result<u64>;
 
     /// Returns whether `path` refers to this file, rather than to nothing or to a copy.
     ///
     /// # Errors
-    /// Any error of the operating system, except that `path` does not exist.
+    ///
+    /// Returns any I/O error, except that a missing `path` yields `false`.
     fn is_at(&self, path: &Path) -> io::Result<bool>;
 }
 
 /// A held lock. Dropping it releases the lock.
 pub trait DiskLock: Send + Sync {}
 
-/// Returns whether `error` means that the disk is full, or this user's quota.
+/// Returns whether `error` means that the disk is full or the user's quota is exceeded.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -118,14 +135,15 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// Returns whether `error` means that this process, or the machine, has too many open files. The operation then did
-/// nothing.
+/// Returns whether `error` means that the process or the system has too many open files, in which
+/// case the operation had no effect.
 pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     matches!(errno, Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// Replaces the file `name` in `dir` as a whole: temporary name, flush, rename, directory flush (P49).
+/// Atomically replaces the file `name` in `dir`: writes and syncs a temporary file, renames it, and
+/// syncs the directory.
 pub(crate) fn replace(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let temporary = dir.join(format!("{name}.tmp"));
     let file = disk.create(&temporary)?;
@@ -135,7 +153,7 @@ pub(crate) fn replace(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> 
     disk.sync_dir(dir)
 }
 
-/// Reads a small file. Reads only `limit` bytes of a longer one, so that a damaged file can't fill the memory.
+/// Reads at most `limit` bytes of a file, so that a corrupt file cannot exhaust memory.
 pub(crate) fn read_small(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let file = disk.open(path)?;
     let length = file.length()?.min(limit as u64);

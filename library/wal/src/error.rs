@@ -1,22 +1,22 @@
-//! The errors of this crate. Each text names the file and tells the operator what to do.
+//! Error types. Each message names the file and, where possible, a remedy.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use little_raft_core::ReplicaId;
 
-/// A place in a file whose bytes are not those that were flushed (rule 3).
+/// A location in a file where synced data is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} is damaged at byte {offset}: {what}",
+    "{} is corrupt at byte {offset}: {what}",
     file.display()
 )]
 pub struct Damage {
     /// The file.
     pub file: PathBuf,
-    /// The offset of the damage, in bytes.
+    /// The offset of the corruption, in bytes.
     pub offset: u64,
-    /// The description of the damage.
+    /// A description of the corruption.
     pub what: String,
 }
 
@@ -30,30 +30,32 @@ impl Damage {
     }
 }
 
-/// The reason why a log can't be opened. The directory still holds everything that a later start needs.
+/// An error returned when a log cannot be opened. No data in the directory has been lost by the
+/// attempt.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// Another running process has the directory open.
     #[error(
-        "data directory {} is in use by another running process; stop that one first",
+        "data directory {} is in use by another running process; stop that process first",
         dir.display()
     )]
     Locked {
         /// The directory.
         dir: PathBuf,
     },
-    /// This user has no permission to write there.
-    #[error("{} can't be written by this user ({source}); correct its owner or permissions", path.display())]
+    /// The current user has no write permission.
+    #[error("{} is not writable by this user ({source}); correct its owner or permissions", path.display())]
     Unwritable {
         /// The file or directory.
         path: PathBuf,
-        /// The operating system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Another version of the program wrote the file, in another format.
+    /// The file has an unsupported format version.
     #[error(
-        "{} has format version {found}, and this program reads version {known}; start the program that wrote it",
+        "{} has format version {found}, but this binary reads version {known}; use the binary \
+         that wrote it",
         path.display()
     )]
     OtherFormat {
@@ -61,74 +63,76 @@ pub enum OpenError {
         path: PathBuf,
         /// The file's format version.
         found: u32,
-        /// The version that this program reads.
+        /// The format version that this binary reads.
         known: u32,
     },
     /// The directory belongs to another cluster.
     #[error(
-        "data directory {} belongs to cluster {recorded:016x}, not to {given:016x}; check the cluster's token and \
-         witnesses; only a new replica gets another directory", dir.display()
+        "data directory {} belongs to cluster {recorded:016x}, not to {given:016x}; check the \
+         cluster token and witnesses, and use a different directory only for a new replica", dir.display()
     )]
     OtherCluster {
         /// The directory.
         dir: PathBuf,
         /// The cluster that the directory belongs to.
         recorded: u64,
-        /// The cluster that was asked for.
+        /// The configured cluster.
         given: u64,
     },
     /// The directory belongs to another replica.
     #[error(
-        "data directory {} belongs to replica {recorded}, not to {given}; check the replica's name; only a \
-         new replica gets another directory", dir.display()
+        "data directory {} belongs to replica {recorded}, not to {given}; check the replica's \
+         name, and use a different directory only for a new replica", dir.display()
     )]
     OtherReplica {
         /// The directory.
         dir: PathBuf,
         /// The replica that the directory belongs to.
         recorded: ReplicaId,
-        /// The replica that was asked for.
+        /// The configured replica.
         given: ReplicaId,
     },
-    /// The directory's group began with other members.
+    /// The directory was bootstrapped with different initial members.
     #[error(
-        "data directory {} was bootstrapped by {recorded}, but {given} was given; give the initial members again (later changes \
-         of members are in the log); only a new replica gets another directory", dir.display()
+        "data directory {} was bootstrapped by {recorded}, but {given} was given; specify the \
+         original initial members (later membership changes are in the log), and use a different \
+         directory only for a new replica", dir.display()
     )]
     OtherInitialMembers {
         /// The directory.
         dir: PathBuf,
-        /// The initial members that the directory records, as `id=address` with commas.
+        /// The recorded initial members, as comma-separated `id=address` pairs.
         recorded: String,
         /// The initial members that were given.
         given: String,
     },
-    /// The replica joined its group later, and was given initial members.
+    /// Initial members were given, but the replica joined an existing cluster.
     #[error(
-        "data directory {} belongs to a replica that has joined its group; start it as one that joins, not as an initial member",
+        "data directory {} belongs to a replica that joined an existing cluster; start it as a \
+         joining member, not as an initial member",
         dir.display()
     )]
     Joined {
         /// The directory.
         dir: PathBuf,
     },
-    /// Flushed bytes are missing or changed.
+    /// Synced data is missing or corrupt.
     #[error(transparent)]
     Damaged(#[from] Damage),
     /// The disk is too full to start.
-    #[error("no space left to write {} ({source}); make room and start again", path.display())]
+    #[error("no space left to write {} ({source}); free up disk space and restart", path.display())]
     NoSpace {
         /// The file.
         path: PathBuf,
-        /// The operating system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// A file could not be read or written.
-    #[error("{} could not be read or written: {source}; {} and start again", path.display(), remedy(source))]
+    #[error("{} could not be read or written: {source}; {} and restart", path.display(), remedy(source))]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The operating system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -162,13 +166,15 @@ pub(crate) fn unless_corrupt<T>(result: Result<T, OpenError>) -> Result<Option<T
     }
 }
 
-/// The reason why nothing was appended.
+/// An error returned by an append.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AppendError {
-    /// The disk is full, or too many files are open. Nothing was written, and the same call may be made again later.
+    /// The disk is full, or too many files are open. Nothing was written, and the call can be
+    /// retried.
     #[error(
-        "no space left in {} for {bytes} bytes of log, or too many files are open; nothing was written, make room",
+        "no space left in {} for {bytes} bytes of log, or too many files are open; nothing was \
+         written, free up disk space",
         dir.display()
     )]
     NoSpace {
@@ -179,7 +185,8 @@ pub enum AppendError {
     },
     /// The writes exceed the size limit of one append. Nothing was written.
     #[error(
-        "{bytes} bytes are more than one append may hold ({limit}); nothing was written, append less at once"
+        "append of {bytes} bytes exceeds the limit ({limit}); nothing was written, use smaller \
+         batches"
     )]
     TooLarge {
         /// The size of the writes, in bytes.
@@ -189,23 +196,23 @@ pub enum AppendError {
     },
     /// An entry's payload does not match its checksum. Nothing was written.
     #[error(
-        "entry {index} does not match its checksum; nothing was written: this machine's memory, or \
-         the program that proposed it, is at fault"
+        "entry {index} does not match its checksum; nothing was written, check this host's memory \
+         and the process that proposed the entry"
     )]
     BadEntry {
         /// The entry's index.
         index: u64,
     },
-    /// A write or flush failed. The log is closed for good: after a failed flush it is unknown what the disk holds, so
-    /// the flush is never tried again (rule 2). Open the log anew.
-    #[error("writing {} failed: {source}; this replica must stop, check the disk and start it again", file.display())]
+    /// A write or fsync failed, and the log is now closed. A failed fsync is never retried, because
+    /// the contents of the disk are unknown afterwards. Reopen the log to continue.
+    #[error("writing {} failed: {source}; this replica must stop, check the disk and restart it", file.display())]
     Failed {
         /// The file.
         file: PathBuf,
-        /// The operating system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The log is closed because an earlier write or flush failed.
+    /// The log is closed because an earlier write or fsync failed.
     #[error("the log was closed by an earlier failure: {reason}")]
     Closed {
         /// The earlier failure.
@@ -213,19 +220,19 @@ pub enum AppendError {
     },
 }
 
-/// The reason why entries could not be read.
+/// An error returned when reading entries.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// The entries lie below the log's beginning. Only a snapshot covers them.
-    #[error("entry {first} is covered by the snapshot at {base}; send that instead")]
+    /// The entries have been compacted, and are only available as part of a snapshot.
+    #[error("entry {first} is covered by the snapshot at {base}; send the snapshot instead")]
     Compacted {
-        /// The first index that was asked for.
+        /// The first requested index.
         first: u64,
         /// The index of the log's base.
         base: u64,
     },
-    /// The bytes on the disk are not those that were flushed.
+    /// Synced data is missing or corrupt.
     #[error(transparent)]
     Damaged(#[from] Damage),
     /// The file could not be read.
@@ -233,7 +240,7 @@ pub enum ReadError {
     Io {
         /// The file.
         file: PathBuf,
-        /// The operating system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }

@@ -1,5 +1,5 @@
-//! The replica that a data directory belongs to. It is written when the directory is created, and at each start for the
-//! boot number.
+//! The identity file, which records the replica that owns a data directory. It is written when the
+//! directory is created, and at each startup to store the incarnation number.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -17,27 +17,30 @@ const NAME: &str = "identity";
 const MAGIC: &[u8; 8] = b"LRIDENT\n";
 const BYTES_MAX: usize = 1 << 20;
 
-/// The replica that opens a directory. A new directory records it; an old one must have recorded the same.
+/// The identity of the replica that opens a directory. It is recorded in a new directory, and must
+/// match the record in an existing one.
 #[derive(Clone, Debug)]
 pub struct Bootstrap {
-    /// The cluster.
+    /// The cluster id.
     pub cluster: u64,
-    /// The replica.
+    /// The replica id.
     pub replica: ReplicaId,
-    /// The members that the group begins with. An empty list accepts the recorded ones.
+    /// The initial members of the cluster. An empty list accepts the recorded ones.
     pub initial_members: Vec<Member>,
-    /// The id for a new directory, see [`fresh_directory_id`]. An old directory keeps its own.
+    /// The id for a new directory; see [`fresh_directory_id`]. An existing directory keeps its id.
     pub directory_id: u64,
 }
 
-/// Returns a random number that identifies a new data directory (rule 13). It is never zero.
+/// Returns a random, nonzero id for a new data directory, which distinguishes a wiped disk from the
+/// original.
 pub fn fresh_directory_id() -> u64 {
     // The standard library seeds each `RandomState` from the system's randomness.
     RandomState::new().build_hasher().finish().max(1)
 }
 
 impl Bootstrap {
-    /// Returns the identity of a directory that is being created. Boot number 0 marks it as unfinished.
+    /// Returns the identity of a directory that is being created. Incarnation number 0 marks it as
+    /// unfinished.
     pub(crate) fn unfinished(&self) -> Identity {
         Identity {
             cluster: self.cluster,
@@ -48,11 +51,12 @@ impl Bootstrap {
         }
     }
 
-    /// Compares this with the recorded identity. The error names the difference that explains most.
+    /// Checks these settings against the recorded identity, and reports the most informative
+    /// mismatch.
     ///
-    /// A recovered group has a new cluster number, which can't be derived from its initial members. So its directory
-    /// also opens with the settings from before the recovery, and with those of the one replica that is left. The
-    /// recorded identity then holds.
+    /// After quorum-loss recovery, the cluster has a new id that cannot be derived from its initial
+    /// members. Such a directory therefore also accepts the settings from before the recovery, and
+    /// settings that list only the survivor. The recorded identity is used in both cases.
     pub(crate) fn check(
         &self,
         recorded: &Identity,
@@ -137,7 +141,7 @@ fn describe(members: &[Member]) -> String {
 /// Reads the recorded identity. Returns `None` if the directory has none.
 pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
     let path = dir.join(NAME);
-    let wrong_magic = "it does not begin like an identity";
+    let wrong_magic = "invalid magic number for an identity file";
     let Some(file) = SmallFile::read(disk, &path, MAGIC, BYTES_MAX, wrong_magic)? else {
         return Ok(None);
     };
@@ -159,7 +163,7 @@ pub(crate) fn other_format(path: &Path, found: u32) -> OpenError {
     }
 }
 
-/// Makes `identity` the directory's identity, durably.
+/// Durably replaces the directory's identity.
 pub(crate) fn store(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Result<(), OpenError> {
     let bytes = encode_small_file(MAGIC, &identity.to_bytes());
     replace(disk, dir, NAME, &bytes).map_err(|error| OpenError::io(&dir.join(NAME), error))

@@ -1,16 +1,24 @@
-//! The storage of a replica of [Little Raft](https://docs.rs/littleraft): one log in a data directory,
-//! in segments with checksums, and snapshots beside it.
+//! The storage layer of [Little Raft](https://docs.rs/littleraft): a segmented, checksummed
+//! write-ahead log (WAL) and a snapshot store in one data directory.
 //!
-//! Input: the core's writes (hard state, base, entries). [`Wal::append`] makes them durable with one write and one
-//! flush. A [`SnapshotWriter`] stores a snapshot.
+//! [`Wal::append`] persists the core's writes (hard state, snapshot metadata and entries) with one
+//! write and one fsync. A [`SnapshotWriter`] stores a snapshot.
 //!
-//! Output: [`Wal::open`] returns what the replica has stored. A [`Reader`] reads durable entries while appends go on.
-//! [`Wal::open`] also tells an unfinished write, which it cuts off, from damage, which it refuses (rule 3).
+//! [`Wal::open`] returns the stored state. It truncates a torn write at the end of the log, and
+//! returns an error for corruption. A [`Reader`] reads durable entries concurrently with appends.
 //!
-//! Reading order: `FORMAT.md` describes the files and their invariants. Begin the code with `wal.rs`, which opens the
-//! log and appends to it. `segment.rs` and `record.rs` encode the bytes, `log_state.rs` holds the log's state,
-//! `recovery.rs` reads the segments after a start, `upkeep.rs` prepares and drops segments. `snapshot.rs` stands alone.
-//! `survivor.rs` and `plan.rs` serve a replica whose group has lost its majority, and `damaged.rs` one that gives up its data.
+//! # Source layout
+//!
+//! `FORMAT.md` describes the files and their invariants. Start with `wal.rs`, which opens the log
+//! and appends to it.
+//!
+//! - `segment.rs` and `record.rs` define the encoding.
+//! - `log_state.rs` holds the in-memory state of the log.
+//! - `crash_recovery.rs` scans the segments at startup.
+//! - `maintenance.rs` preallocates and deletes segments.
+//! - `snapshot.rs` stores snapshots, independently of the log.
+//! - `survivor.rs` and `recovery_plan.rs` implement quorum-loss recovery.
+//! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
 
 mod damaged;
 mod directory;
@@ -46,5 +54,5 @@ pub use survivor::{Rewrite, Survivor};
 pub use upkeep::Upkeeper;
 pub use wal::{Appended, Options, Recovered, Wal};
 
-/// The format version of all files. A directory of another version is refused.
+/// The format version of all files. Directories with a different version are rejected.
 pub(crate) const FORMAT_VERSION: u32 = 4;

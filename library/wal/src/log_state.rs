@@ -1,4 +1,5 @@
-//! The state of the log, as its records add up. Appending and recovery both use this code.
+//! The in-memory state of the log, built by applying its records in order. Appends and crash
+//! recovery share this code.
 
 use std::collections::VecDeque;
 
@@ -12,8 +13,8 @@ pub(crate) struct Span {
     pub(crate) bytes: u64,
 }
 
-/// The place of some consecutive entries. After a truncation, `span` may hold more entries than the `count` that are
-/// still valid.
+/// The location of a range of consecutive entries. After a truncation, `span` may hold more entries
+/// than the `count` that are still valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) first: u64,
@@ -27,30 +28,32 @@ impl Run {
     }
 }
 
-/// The state of the log.
+/// The in-memory state of the log.
 ///
-/// Invariants: `terms` holds the first position of each run of equal terms; its indices rise, lie above the base and
-/// are at most `last`. `runs` are consecutive, end at `last`, and reach down at least to the base.
+/// Invariants: `terms` holds the first position of each term; its indices are increasing, greater
+/// than the base and at most `last`. `runs` are consecutive, end at `last`, and extend back at
+/// least to the base.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogState {
     pub(crate) hard_state: HardState,
     pub(crate) base: Base,
     pub(crate) terms: Vec<Position>,
     pub(crate) last: u64,
-    /// The membership entries above the base.
+    /// The membership entries after the base.
     pub(crate) memberships: Vec<Entry>,
     pub(crate) runs: VecDeque<Run>,
 }
 
 impl LogState {
-    /// Returns the term of the entry at `index`, or of the base if `index` is the base's. `None` if the log has
-    /// neither.
+    /// Returns the term at `index`, which may be the index of the base, or `None` if it is outside
+    /// the log.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
         little_raft_core::term_at(self.base.position, &self.terms, self.last, index)
     }
 
-    /// Begins the log at `base`. If the log has an entry there with the same term, the entries behind it stay; else all
-    /// entries go. A base below the present one changes nothing, because dropped entries can't come back.
+    /// Moves the start of the log to `base`. If the log has a matching entry, later entries are
+    /// kept; otherwise all entries are discarded. A base older than the current one is ignored,
+    /// because compacted entries cannot be restored.
     fn set_base(&mut self, base: &Base) {
         let Position { index, term } = base.position;
         if index < self.base.position.index {
@@ -102,7 +105,7 @@ impl LogState {
         draft.can_append(entries)
     }
 
-    /// Copies the state without the places of its entries, to test writes on.
+    /// Returns a copy of the state without entry locations, for validating writes.
     pub(crate) fn draft(&self) -> Self {
         Self {
             hard_state: self.hard_state,
@@ -129,7 +132,7 @@ impl LogState {
         self.append(entries, runs);
     }
 
-    /// Appends consecutive entries. They replace all entries at and above the first one's index.
+    /// Appends consecutive entries, replacing any existing entries from the first one's index on.
     fn append(&mut self, entries: &[Entry], runs: &[Run]) {
         let Some(first) = entries.first().map(|entry| entry.position.index) else {
             return;
@@ -172,10 +175,11 @@ impl LogState {
         self.runs.front().map(|run| run.span.segment)
     }
 
-    /// Returns a write with only the newest base of `writes` that may go before them, if the oldest segment is free after it.
+    /// Returns a write that contains only the newest base in `writes` that can safely be stored
+    /// first, provided that this frees the oldest segment.
     ///
-    /// Such a base is an entry of this log, and none of the writes replaces it. The hard state stays as it is: a newer one may
-    /// count entries as committed that are not stored yet.
+    /// Such a base matches an entry of this log that none of the writes replaces. The hard state is
+    /// left unchanged, because a newer one may mark entries as committed that are not stored yet.
     pub(crate) fn write_that_frees_a_segment(
         &self,
         writes: &[&Write],
@@ -205,7 +209,7 @@ impl LogState {
         })
     }
 
-    /// Returns whether two states are equal, apart from the places of their entries.
+    /// Returns whether two states are equal, ignoring entry locations.
     pub(crate) fn agrees(&self, other: &Self) -> bool {
         self.hard_state == other.hard_state
             && self.base == other.base

@@ -16,7 +16,8 @@ const NAME: &str = "manifest";
 const MAGIC: &[u8; 8] = b"LRMANIF\n";
 const SLOT_BYTES: usize = 4096;
 const USED_BYTES: usize = 72;
-/// The bound of believable numbers. No log reaches so many changes or segments, so a larger number is damage.
+/// The limit for generation and segment numbers. No real log reaches it, so a larger number
+/// indicates corruption.
 const PLAUSIBLE_MAX: u64 = 1 << 62;
 
 /// A byte position in the log. Positions are ordered by segment, then by offset.
@@ -32,7 +33,7 @@ pub(crate) struct LogOffset {
 pub(crate) struct Listed {
     /// The oldest segment.
     pub(crate) first: u64,
-    /// The newest segment. It alone may be prepared and not begun yet.
+    /// The newest segment. It is the only one that may be preallocated but still unused.
     pub(crate) last: u64,
     /// The length of the newest segment, which may not have a header yet to record it in.
     pub(crate) last_bytes: u64,
@@ -69,7 +70,8 @@ impl Manifest {
         })
     }
 
-    /// Loads the newest valid slot. The other slot may hold a change that a crash has torn; nothing depends on it.
+    /// Loads the newest valid slot. The other slot may hold a torn update, on which nothing
+    /// depends.
     pub(crate) fn load(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<Self, OpenError> {
         let path = dir.join(NAME);
         let bytes = match read_small(disk, &path, 2 * SLOT_BYTES) {
@@ -117,14 +119,14 @@ impl Manifest {
         &self.file
     }
 
-    /// Changes the list, durably. After an error it is unknown which list is on the disk, so the log must close (rule
-    /// 2).
+    /// Durably updates the manifest. After an error, the log must be closed, because it is unknown
+    /// which version is on disk.
     pub(crate) fn change(&mut self, listed: Listed) -> io::Result<()> {
         assert!(
             listed.first >= self.listed.first
                 && listed.last >= self.listed.last
                 && listed.synced >= self.listed.synced,
-            "the list of segments went back from {:?} to {listed:?}",
+            "the manifest moved backwards from {:?} to {listed:?}",
             self.listed
         );
         self.generation += 1;
@@ -132,7 +134,8 @@ impl Manifest {
         self.write()
     }
 
-    /// Writes the loaded list again and flushes it. A killed process can have left it in the page cache alone.
+    /// Rewrites and syncs the loaded manifest, which a killed process may have left only in the
+    /// page cache.
     pub(crate) fn write_again(&self) -> io::Result<()> {
         self.write()
     }
@@ -162,8 +165,8 @@ fn slot(directory_id: u64, generation: u64, listed: Listed) -> BytesMut {
     bytes
 }
 
-/// Parses a slot. Returns its generation and list, `None` if the slot is not valid, or its version if that is newer
-/// than ours.
+/// Parses a slot into its generation and contents. Returns `None` if the slot is invalid, and the
+/// format version as an error if it is newer than ours.
 fn parse(bytes: &[u8], directory_id: u64) -> Result<Option<(u64, Listed)>, u32> {
     let mut bytes = Bytes::copy_from_slice(bytes);
     if &bytes[..8] != MAGIC {

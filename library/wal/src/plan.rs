@@ -1,12 +1,13 @@
-//! The plan of a recovery: what a replica's directory becomes when its group has lost its majority. The plan is stored
-//! as a whole before any of it is carried out.
+//! The recovery plan, which describes how quorum-loss recovery changes a data directory. It is
+//! stored atomically before any of it is carried out.
 //!
-//! A recovery changes two files: the identity and the log. A crash between the two changes must leave neither the new
-//! log under the old cluster's number nor the old log under the new one. So the plan is stored first, by one rename.
-//! Without the plan, the directory is as before. With it, every start completes the missing steps.
+//! A recovery changes both the identity and the log. A crash between the two must not leave the new
+//! log with the old cluster id, or the old log with the new one. The plan is therefore stored
+//! first, with a single rename. Without a plan, the directory is unchanged; with one, every startup
+//! completes the remaining steps.
 //!
-//! The plan is never removed, because it also records the cluster and initial members from before the recovery.
-//! Restoring a group from a backup creates its directories with a plan, too.
+//! The plan is never removed, because it also records the cluster id and initial members from
+//! before the recovery. Restoring from a backup also creates a plan.
 
 use std::io;
 use std::path::Path;
@@ -25,7 +26,8 @@ const NAME: &str = "recovered";
 const MAGIC: &[u8; 8] = b"LRRECOV\n";
 const BYTES_MAX: usize = 16 << 20;
 
-/// The cluster and initial members from before the recovery. The operator's settings may still name them.
+/// The cluster id and initial members from before the recovery, which the operator's settings may
+/// still contain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Former {
     pub(crate) cluster: u64,
@@ -34,16 +36,16 @@ pub(crate) struct Former {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// The new cluster's number.
+    /// The new cluster id.
     pub(crate) cluster: u64,
     pub(crate) initial_members: Vec<Member>,
     pub(crate) former: Former,
-    /// The write for the log. It reads as if this replica had been elected alone.
+    /// The write to append, as if this replica had elected itself.
     pub(crate) write: Write,
 }
 
 impl Plan {
-    /// Returns the identity that the plan gives to the replica, whether the plan is complete or not.
+    /// Returns the replica's identity after the recovery, even if the recovery is not complete yet.
     pub(crate) fn new_identity(&self, recorded: Identity) -> Identity {
         Identity {
             cluster: self.cluster,
@@ -52,14 +54,14 @@ impl Plan {
         }
     }
 
-    /// Loads the plan in `dir`. Returns `None` if the group was never recovered.
+    /// Loads the plan in `dir`. Returns `None` if the directory was never recovered.
     pub(crate) fn load(
         disk: &dyn Disk,
         dir: &Path,
         owner: &Identity,
     ) -> Result<Option<Self>, OpenError> {
         let path = dir.join(NAME);
-        let wrong_magic = "it does not begin like the record of a recovery";
+        let wrong_magic = "invalid magic number for a recovery plan";
         let Some(file) = SmallFile::read(disk, &path, MAGIC, BYTES_MAX, wrong_magic)? else {
             return Ok(None);
         };
@@ -70,7 +72,7 @@ impl Plan {
         match Self::decode(file.content(&path)?) {
             Ok((replica, directory_id, plan)) => {
                 if (replica, directory_id) != (owner.replica, owner.directory_id) {
-                    return damaged("it is of another data directory");
+                    return damaged("it belongs to another data directory");
                 }
                 Ok(Some(plan))
             }
@@ -78,7 +80,8 @@ impl Plan {
         }
     }
 
-    /// Refuses a plan in a directory that was never started: only a started replica can have been recovered.
+    /// Rejects a plan in a directory that was never started, because such a directory cannot have
+    /// been recovered.
     pub(crate) fn check_absent(
         disk: &dyn Disk,
         dir: &Path,
@@ -88,13 +91,14 @@ impl Plan {
             None => Ok(()),
             Some(_) => {
                 let what =
-                    "the group was recovered, but the identity says that it was never started";
+                    "a recovery plan exists, but the identity shows that the replica was never \
+                     started";
                 Err(Damage::new(dir.join(NAME), 0, what).into())
             }
         }
     }
 
-    /// Stores this as the directory's plan, durably. The rename decides the recovery.
+    /// Durably stores the plan. The rename is the commit point of the recovery.
     pub(crate) fn store(
         &self,
         disk: &dyn Disk,
@@ -131,8 +135,8 @@ impl Plan {
         Ok((owner.0, owner.1, plan))
     }
 
-    /// Returns whether the write of the plan is still missing in the log. Later writes of the new cluster never remove
-    /// it.
+    /// Returns whether the plan's write is still missing from the log. Later writes in the new
+    /// cluster never remove it.
     pub(crate) fn is_pending(&self, wal: &Wal) -> bool {
         let Some(last) = self.write.entries.last().map(|entry| entry.position) else {
             return true;
@@ -142,7 +146,7 @@ impl Plan {
         })
     }
 
-    /// Checks that the log can take the write of the plan.
+    /// Checks that the plan's write can be appended to the log.
     pub(crate) fn check(&self, wal: &Wal) -> Result<(), OpenError> {
         wal.check(&[&self.write]).map_err(open_error)
     }
@@ -154,15 +158,15 @@ impl Plan {
         }
         let (base, entries) = (self.write.base.as_deref(), &self.write.entries);
         if !wal.with_log(|log| log.can_append_after(base, entries)) {
-            let what = "the log has lost what the entries of the recovery follow";
+            let what = "the log has lost the entries that precede the recovery";
             return Err(Damage::new(wal.dir().join(NAME), 0, what).into());
         }
         wal.append(&[&self.write]).map_err(open_error)?;
         Ok(())
     }
 
-    /// Completes the recovery: the identity first, then the log. A program that knows no plans then never finds a log
-    /// with this replica alone under the old cluster's number.
+    /// Completes the recovery. The identity is written before the log, so that a binary that
+    /// ignores plans never finds a single-voter log with the old cluster id.
     pub(crate) fn finish(
         &self,
         disk: &dyn Disk,
@@ -185,15 +189,15 @@ fn decode_write(mut input: Bytes) -> Result<Write, DecodeError> {
         ..
     }) = decode_record(&mut input, total)
     else {
-        return Err(DecodeError::Unknown("record of a recovery", 0));
+        return Err(DecodeError::Unknown("recovery plan record", 0));
     };
     if !input.is_empty() {
         return Err(DecodeError::Trailing(input.len()));
     }
-    // The last entry shows a later start that the write is in the log already. Without it, each start would write it
-    // again, over newer entries.
+    // A later startup uses the last entry to detect that the write is already in the log. Without
+    // one, every startup would repeat the write over newer entries.
     if entries.is_empty() {
-        let what = "write of a recovery without entries";
+        let what = "recovery plan without entries";
         return Err(DecodeError::Unknown(what, 0));
     }
     Ok(Write {

@@ -1,4 +1,4 @@
-//! Reads durable entries while appends go on.
+//! Reads durable entries concurrently with appends.
 
 use std::sync::{Arc, PoisonError};
 
@@ -11,20 +11,22 @@ use crate::record::decode_entry;
 use crate::segment::Segment;
 use crate::upkeep::Shared;
 
-/// A handle that reads durable entries, on any thread. It is cheap to clone. It outlives the log, and then reads the
-/// entries that were durable last.
+/// A handle for reading durable entries from any thread. It is cheap to clone. If it outlives the
+/// log, it reads the entries that were durable when the log was closed.
 #[derive(Clone)]
 pub struct Reader {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl Reader {
-    /// Returns the entries from `first` to `last`: as many as fit into `bytes_max` (counted as
-    /// [`Entry::bytes`] does), but at least one. Entries that are not durable yet are left out, so the result may be
-    /// empty.
+    /// Returns as many of the entries `first..=last` as fit into `bytes_max`, measured by
+    /// [`Entry::bytes`], but at least one. Entries that are not durable yet are omitted, so the
+    /// result may be empty.
     ///
     /// # Errors
-    /// [`ReadError::Compacted`] if the log begins behind `first`, and any other error of the disk.
+    ///
+    /// Returns [`ReadError::Compacted`] if the log starts after `first`, and another error if the
+    /// entries are corrupt or unreadable.
     pub fn read(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {
         let mut entries: Vec<Entry> = Vec::new();
         let mut bytes = 0;
@@ -49,7 +51,8 @@ impl Reader {
         self.shared.disk.free_bytes(&self.shared.dir)
     }
 
-    /// Returns the places of the wanted entries. A segment's file is not recycled while somebody holds the segment.
+    /// Returns the locations of the requested entries. A segment's file is not recycled while a
+    /// reference to the segment exists.
     fn places(
         &self,
         first: u64,
@@ -71,18 +74,19 @@ impl Reader {
             if run.first > last || bytes > bytes_max as u64 {
                 break;
             }
-            // The first run may begin below `first`, so its size does not count.
+            // The first run may start before `first`, so its size does not count.
             if !places.is_empty() {
                 bytes += run.span.bytes;
             }
             let segment = index.segments.get(&run.span.segment);
-            let segment = segment.expect("a segment stays while the log needs it");
+            let segment = segment.expect("segment should exist while the log refers to it");
             places.push((segment.clone(), *run));
         }
         Ok(places)
     }
 
-    /// Returns the newest entries, as many as fit into `bytes_max`, and the last one in any case: a leader needs its time.
+    /// Returns the newest entries that fit into `bytes_max`. The last entry is always included,
+    /// because a leader needs its timestamp.
     pub(crate) fn tail(&self, bytes_max: usize) -> Result<Vec<Entry>, OpenError> {
         let (first, last) = {
             let index = self.shared.index.read();
@@ -97,7 +101,7 @@ impl Reader {
             .map_err(|error| match error {
                 ReadError::Damaged(damage) => OpenError::Damaged(damage),
                 ReadError::Io { file, source } => OpenError::io(&file, source),
-                ReadError::Compacted { .. } => unreachable!("a tail begins above its base"),
+                ReadError::Compacted { .. } => unreachable!("the tail starts after the base"),
             })?;
         let mut bytes = 0;
         let fit = entries.iter().rev().take_while(|entry| {
@@ -110,7 +114,7 @@ impl Reader {
     }
 }
 
-/// Returns an index at or below the first entry that fits into `bytes_max`, counted from the end.
+/// Returns an index at or before the start of the newest entries that fit into `bytes_max`.
 fn tail_begin(log: &LogState, bytes_max: usize) -> u64 {
     let lowest = log.base.position.index + 1;
     let mut bytes = 0;
@@ -123,7 +127,7 @@ fn tail_begin(log: &LogState, bytes_max: usize) -> u64 {
     lowest
 }
 
-/// Reads the entries of a run up to index `stop`. Checks each entry's checksums and index.
+/// Reads the entries of a run up to index `stop`, verifying their checksums and indices.
 fn read_run(segment: &Segment, run: &Run, stop: u64) -> Result<Vec<Entry>, ReadError> {
     let mut bytes = vec![0; run.span.bytes as usize];
     let filled = segment

@@ -1,4 +1,4 @@
-//! The real disk: the standard library's files and `flock`.
+//! The file system implementation of `Disk`, based on `std::fs` and `flock`.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, flock, statvfs};
 
 use crate::disk::{Disk, DiskFile, DiskLock};
 
-/// The real disk of this machine.
+/// The local file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
@@ -24,10 +24,10 @@ struct RealLock {
 impl DiskLock for RealLock {}
 
 impl Drop for RealLock {
-    /// Releases the lock explicitly. Another thread may be starting a child process just now, and the child shares the
-    /// open file until it runs its own program. Closing only our file would leave the lock with the child.
+    /// Releases the lock explicitly. A child process that another thread is spawning shares the
+    /// open file until it calls `exec`, so closing the file alone could leave the lock held.
     fn drop(&mut self) {
-        // An error is harmless: closing the file releases the lock too, only later.
+        // An error is harmless, because closing the file eventually releases the lock as well.
         let _ = flock(&self.file, FlockOperation::Unlock);
     }
 }
@@ -53,7 +53,7 @@ impl Disk for RealDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
-            // Names that are not UTF-8 are not ours.
+            // This crate only creates UTF-8 names.
             names.extend(entry?.file_name().into_string().ok());
         }
         names.sort();
@@ -93,7 +93,8 @@ impl Disk for RealDisk {
     }
 }
 
-/// Returns the options that open a file, or create it for its owner alone. Its directory may be open to others.
+/// Returns options that open a file, or create it with owner-only permissions, because its
+/// directory may be accessible to others.
 fn private() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).mode(0o600);
@@ -186,14 +187,14 @@ mod tests {
     fn a_lock_is_let_go_though_a_child_has_its_file_open() {
         let name = format!("little-raft-lock-{}", std::process::id());
         let path = std::env::temp_dir().join(name);
-        let file = File::create(&path).expect("there is room");
-        flock(&file, FlockOperation::NonBlockingLockExclusive).expect("it is new");
+        let file = File::create(&path).expect("temp dir should be writable");
+        flock(&file, FlockOperation::NonBlockingLockExclusive).expect("new file should not be locked");
         // A child process that is being started shares the open file in the same way.
-        let of_the_child = file.try_clone().expect("it can be shared");
+        let of_the_child = file.try_clone().expect("file should be clonable");
         drop(RealLock { file });
         let again = RealDisk.lock(&path).map(drop);
         drop(of_the_child);
-        fs::remove_file(&path).expect("it is there");
-        again.expect("nobody holds it");
+        fs::remove_file(&path).expect("lock file should exist");
+        again.expect("lock should have been released");
     }
 }

@@ -1,4 +1,5 @@
-//! The records in a batch's body: the state of the log where a segment begins, then the writes.
+//! The records in a batch's body: the state of the log at the start of a segment, followed by
+//! writes.
 
 use std::collections::VecDeque;
 
@@ -10,18 +11,19 @@ use crate::log_state::{LogState, Run, Span};
 const OPENING: u8 = 1;
 const WRITE: u8 = 2;
 
-/// The size of the frame before an entry: its length, and a checksum of all but the payload, which has its own
-/// checksum.
+/// The size of an entry's frame, which holds its length and a checksum of everything except the
+/// payload. The payload has its own checksum.
 pub(crate) const FRAME_BYTES: usize = 8;
 
-/// The size of the runs that a long write is indexed by. A read near its end need not begin at its start.
+/// The size of the runs into which a long write is indexed, so that a read near its end does not
+/// have to scan from its start.
 const RUN_BYTES: usize = 64 << 10;
 
 /// One record of a batch.
 pub(crate) enum Record {
-    /// The state of the log when the segment began.
+    /// The state of the log at the start of the segment.
     Opening(LogState),
-    /// A write. `runs` hold the places of its entries, as offsets from the start of the body.
+    /// A write. `runs` holds the locations of its entries, relative to the start of the body.
     Write {
         hard_state: HardState,
         base: Option<Base>,
@@ -30,7 +32,7 @@ pub(crate) enum Record {
     },
 }
 
-/// The reason why a body can't be decoded although its checksum matches.
+/// The reason why a body cannot be decoded although its checksum matches.
 pub(crate) enum BadRecord {
     Decode(DecodeError),
     Entry(u64),
@@ -50,7 +52,8 @@ pub(crate) fn encode_opening(log: &LogState, out: &mut BytesMut) {
     log.last.encode(out);
 }
 
-/// Appends the write to `out`, where the batch's body begins at `body`. Returns the places of the write's entries.
+/// Encodes the write into `out`, in which the batch's body starts at offset `body`. Returns the
+/// locations of its entries.
 pub(crate) fn encode_write(write: &Write, body: usize, out: &mut BytesMut) -> Vec<Run> {
     out.put_u8(WRITE);
     write.hard_state.encode(out);
@@ -95,7 +98,8 @@ fn encode_entry(entry: &Entry, out: &mut BytesMut) {
     out[begin + 4..begin + 8].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// Takes one framed entry off the front of `input`. Returns `None` unless it is whole and matches its checksums.
+/// Decodes one framed entry from the front of `input`. Returns `None` if it is incomplete or fails
+/// a checksum.
 pub(crate) fn decode_entry(input: &mut Bytes) -> Option<Entry> {
     if input.len() < FRAME_BYTES {
         return None;
@@ -116,7 +120,7 @@ pub(crate) fn entry_is_sound(entry: &Entry) -> bool {
     crc32c::crc32c(&entry.payload) == entry.checksum
 }
 
-/// Takes one record off the front of `input`, which is the rest of a body of `total` bytes.
+/// Decodes one record from the front of `input`, which is the remainder of a body of `total` bytes.
 pub(crate) fn decode_record(input: &mut Bytes, total: usize) -> Result<Record, BadRecord> {
     match u8::decode(input)? {
         OPENING => Ok(Record::Opening(LogState {

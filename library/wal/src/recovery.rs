@@ -1,4 +1,5 @@
-//! Recovery: reads the segments after a start. It cuts off an unfinished write at the end and refuses damage (rule 3).
+//! Crash recovery: scans the segments at startup, truncates a torn write at the end of the log, and
+//! rejects corruption.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,12 +22,13 @@ use crate::segment::{
 
 const WINDOW_BYTES: u64 = 1 << 20;
 
-/// An unfinished write that a crash left at the end of the log. It was never acknowledged, and recovery cut it off.
+/// A torn write that a crash left at the end of the log. It was never acknowledged, and crash
+/// recovery has truncated it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Torn {
     /// The segment's file.
     pub file: PathBuf,
-    /// The offset at which the unfinished write begins, in bytes.
+    /// The offset of the torn write, in bytes.
     pub offset: u64,
 }
 
@@ -36,12 +38,12 @@ impl fmt::Display for Torn {
         let file = file.display();
         write!(
             f,
-            "an unfinished write at byte {offset} of {file} was cut off; it was never acknowledged"
+            "truncated a torn write at byte {offset} of {file}; it was never acknowledged"
         )
     }
 }
 
-/// The result of recovery.
+/// The result of crash recovery.
 pub(crate) struct Found {
     pub(crate) log: LogState,
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
@@ -50,12 +52,12 @@ pub(crate) struct Found {
     /// The end of its valid batches.
     pub(crate) end: u64,
     pub(crate) chain: Chain,
-    /// The newest batch, if there is any. Nothing proves that it was flushed.
+    /// The newest batch, if any. It may not have been synced.
     pub(crate) newest_batch: Option<std::ops::Range<u64>>,
-    /// Whether the next batch must begin a new segment, because torn bytes follow `end`.
+    /// Whether the next batch must start a new segment, because a torn write follows `end`.
     pub(crate) must_roll: bool,
     pub(crate) torn: Option<Torn>,
-    /// The prepared segment that is not begun yet.
+    /// The preallocated segment that is still unused.
     pub(crate) spare: Option<Arc<Segment>>,
 }
 
@@ -98,14 +100,14 @@ fn read_segments(
     for number in listed.first..=listed.last {
         opened.push(open_segment(disk, dir, scan.directory_id, number)?);
     }
-    // Only the newest segment may be prepared and not begun.
+    // Only the newest segment may be preallocated and unused.
     let (newest, begun) = match opened.pop() {
         Some((newest, None)) => (Some(newest), opened),
         Some(last) => {
             opened.push(last);
             (None, opened)
         }
-        None => unreachable!("a list names at least one segment"),
+        None => unreachable!("the manifest lists at least one segment"),
     };
     let begun = all_begun(begun)?;
     let (mut held, mut end, mut spare, mut torn) = (Vec::new(), None, newest, None);
@@ -118,13 +120,13 @@ fn read_segments(
             offset: found.offset,
         });
         must_roll = found.torn;
-        // A segment is prepared only after the first write to the one before it was flushed.
+        // A segment is only preallocated after the first write to its predecessor is synced.
         if found.newest.is_none() && (stop.is_some() || spare.is_some()) {
-            let what = "it holds nothing, though a later segment exists";
+            let what = "the segment is empty, but a later segment exists";
             return Err(Damage::new(&segment.path, 0, what).into());
         }
         if found.newest.is_none() {
-            // The segment's first write is torn, so the segment counts as not begun.
+            // The segment's first write is torn, so the segment counts as unused.
             spare = Some(segment.clone());
             must_roll = true;
             break;
@@ -134,7 +136,7 @@ fn read_segments(
     }
     let (Some(active), Some(end)) = (held.last().cloned(), end) else {
         let file = segment_path(dir, listed.first);
-        return Err(Damage::new(file, 0, "the log's first segment holds nothing").into());
+        return Err(Damage::new(file, 0, "the first segment of the log is empty").into());
     };
     if let (Some(spare), None) = (&spare, &torn) {
         torn = scan.torn_beginning(spare)?;
@@ -192,12 +194,12 @@ fn check_synced(dir: &Path, synced: LogOffset, active: &Segment, end: u64) -> Re
 
 type Opened = (Arc<Segment>, Option<SegmentHeader>);
 
-/// Checks that every segment has a header. Each is followed by a later segment, which proves that the header was
-/// flushed.
+/// Checks that every segment has a header. Each is followed by a later segment, which proves that
+/// the header was synced.
 fn all_begun(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHeader)>, OpenError> {
     let begun = opened.into_iter().map(|(segment, header)| {
         let Some(header) = header else {
-            let what = "its header is gone, though a later segment exists";
+            let what = "the header is missing, but a later segment exists";
             return Err(Damage::new(&segment.path, 0, what).into());
         };
         Ok((segment, header))
@@ -205,7 +207,7 @@ fn all_begun(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHeader)>, 
     begun.collect()
 }
 
-/// Opens a listed segment and reads its header. The header is `None` if the segment is not begun.
+/// Opens a listed segment and reads its header, which is `None` if the segment is unused.
 fn open_segment(
     disk: &dyn Disk,
     dir: &Path,
@@ -216,7 +218,7 @@ fn open_segment(
     let file = match disk.open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let what = format!(
-                "the segment is missing, though {} lists it",
+                "the segment is missing, but {} lists it",
                 dir.join("manifest").display()
             );
             return Err(Damage::new(path, 0, what).into());
@@ -251,7 +253,7 @@ pub(crate) fn read_header(
     }
 }
 
-/// The state while the batches are read along their chain.
+/// The state of a scan along the chain of batches.
 struct Scan {
     log: LogState,
     chain: Chain,
@@ -270,8 +272,8 @@ impl Scan {
         }
     }
 
-    /// Replays a segment's batches. `stop` is the end that the next segment recorded for this one, if there is a next
-    /// one.
+    /// Replays a segment's batches. `stop` is this segment's end as recorded in the next segment,
+    /// if there is one.
     fn segment(
         &mut self,
         segment: &Segment,
@@ -282,7 +284,7 @@ impl Scan {
         if oldest {
             self.chain = header.chain;
         } else if self.chain != header.chain {
-            let what = "it does not continue the segment before it";
+            let what = "the segment does not continue the previous one";
             return Err(Damage::new(&segment.path, 0, what).into());
         }
         let identity = segment_identity(self.directory_id, segment.number);
@@ -300,7 +302,7 @@ impl Scan {
             };
             let first = offset == SEGMENT_HEADER_BYTES as u64;
             if header.opening != first {
-                let what = "the log's state is not where it should be";
+                let what = "the log state record is missing or misplaced";
                 return Err(Damage::new(&segment.path, offset, what).into());
             }
             let end = offset + batch_bytes(body.len()) as u64;
@@ -324,7 +326,7 @@ impl Scan {
         })
     }
 
-    /// Returns the batch at `offset` if it is whole and continues the chain.
+    /// Returns the batch at `offset` if it is intact and continues the chain.
     fn batch_at(
         &self,
         window: &mut Window<'_>,
@@ -337,7 +339,7 @@ impl Scan {
         };
         let body = offset + BATCH_HEADER_BYTES as u64;
         let continues = header.number == self.chain.next && header.previous == self.chain.checksum;
-        // P48: a length beyond the file's end is refused before anything is allocated.
+        // Reject a length beyond the end of the file before allocating for it.
         if !continues || body + u64::from(header.length) > window.segment.bytes {
             return Ok(None);
         }
@@ -347,8 +349,9 @@ impl Scan {
         Ok(whole.then(|| (header, Bytes::copy_from_slice(bytes))))
     }
 
-    /// Decides what the bytes at `offset` are, which do not continue the chain. They are damage if anything proves that
-    /// they were flushed (rule 3). Else returns true for an unfinished write, and false if there is nothing.
+    /// Classifies the bytes at `offset`, which do not continue the chain. They are corrupt if there
+    /// is evidence that they were synced. Otherwise, returns `true` for a torn write and `false`
+    /// for unused space.
     fn is_torn(
         &self,
         window: &mut Window<'_>,
@@ -359,24 +362,24 @@ impl Scan {
     ) -> Result<bool, OpenError> {
         let path = &window.segment.path;
         if followed {
-            let what = "the batch there was flushed before the next segment was begun";
+            let what = "the batch is invalid, but was synced before the next segment was started";
             return Err(Damage::new(path, offset, what).into());
         }
         if oldest && offset == SEGMENT_HEADER_BYTES as u64 {
-            let what = "the log's first batch was flushed when it was made, and is not valid";
+            let what = "the first batch is invalid, but was synced when the log was created";
             return Err(Damage::new(path, offset, what).into());
         }
         if let Some(later_batch) = self.later_batch(window, identity, offset + ALIGNMENT as u64)? {
             let path = &window.segment.path;
-            let what = format!("the batch there was flushed before the one at byte {later_batch}");
+            let what = format!("the batch is invalid, but was synced before the one at byte {later_batch}");
             return Err(Damage::new(path, offset, what).into());
         }
         let bytes = window.at(offset, BATCH_HEADER_BYTES as u64)?;
         Ok(BatchHeader::looks_begun(bytes, identity))
     }
 
-    /// Searches the rest of the segment for a later batch. The header of a later batch proves that all earlier ones
-    /// were flushed.
+    /// Searches the rest of the segment for a later batch, whose header proves that all earlier
+    /// batches were synced.
     fn later_batch(
         &self,
         window: &mut Window<'_>,
@@ -401,17 +404,19 @@ impl Scan {
         Ok(None)
     }
 
-    /// Checks a segment that is listed and seems not begun. A later batch in it proves that its beginning is damaged.
+    /// Checks a listed segment that appears to be unused. A later batch in it proves that its start
+    /// is corrupt.
     fn torn_beginning(&self, segment: &Segment) -> Result<Option<Torn>, OpenError> {
         let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
         let first = SEGMENT_HEADER_BYTES as u64;
         if let Some(later_batch) = self.later_batch(&mut window, identity, first)? {
-            let what = format!("its beginning was flushed before the batch at byte {later_batch}");
+            let what = format!("the start of the segment is invalid, but was synced before the batch at byte \
+                 {later_batch}");
             return Err(Damage::new(&segment.path, 0, what).into());
         }
         let bytes = window.at(first, BATCH_HEADER_BYTES as u64)?;
-        // A batch header of another segment is a leftover of a recycled file.
+        // A batch header from another segment is stale data in a recycled file.
         Ok(BatchHeader::names_segment(bytes, identity).then(|| Torn {
             file: segment.path.clone(),
             offset: 0,
@@ -424,7 +429,7 @@ impl Scan {
             let offset = place.body + (total - body.len()) as u64;
             let damaged = |what: String| Damage::new(&place.segment.path, offset, what);
             let record = decode_record(&mut body, total).map_err(|bad| match bad {
-                BadRecord::Decode(error) => damaged(format!("a record makes no sense: {error}")),
+                BadRecord::Decode(error) => damaged(format!("invalid record: {error}")),
                 BadRecord::Entry(offset) => Damage::new(
                     &place.segment.path,
                     place.body + offset,
@@ -442,7 +447,8 @@ impl Scan {
             Record::Opening(state) if place.oldest => self.log = state,
             Record::Opening(state) => {
                 if !self.log.agrees(&state) {
-                    return Err("the log stood elsewhere when the segment began");
+                    return Err("the log state at the start of the segment does not match the \
+                         previous segments");
                 }
             }
             Record::Write {
@@ -453,7 +459,7 @@ impl Scan {
             } => {
                 runs.iter_mut().for_each(|run| place.locate(run));
                 if !self.log.can_append_after(base.as_ref(), &entries) {
-                    return Err("its entries do not follow the log");
+                    return Err("the entries do not follow the log");
                 }
                 self.log.apply(hard_state, base.as_ref(), &entries, &runs);
             }
@@ -461,20 +467,20 @@ impl Scan {
         Ok(())
     }
 
-    /// Checks that the segments hold every entry above the log's base.
+    /// Checks that the segments contain every entry after the log's base.
     fn check_log(&self, active: &Segment) -> Result<(), OpenError> {
         let first = self.log.base.position.index + 1;
         let front = self.log.runs.front();
         let held = front.is_some_and(|run| run.first <= first);
         if self.log.last >= first && !held {
-            let what = format!("the entries from {first} on are in no segment");
+            let what = format!("entries starting at {first} are missing from the segments");
             return Err(Damage::new(&active.path, 0, what).into());
         }
         Ok(())
     }
 }
 
-/// The place of a batch's body.
+/// The location of a batch's body.
 struct Place<'a> {
     segment: &'a Segment,
     body: u64,
@@ -488,7 +494,7 @@ impl Place<'_> {
     }
 }
 
-/// A part of a segment in memory. It moves along as needed.
+/// A sliding read buffer over a segment.
 struct Window<'a> {
     segment: &'a Segment,
     begin: u64,
@@ -504,7 +510,8 @@ impl<'a> Window<'a> {
         }
     }
 
-    /// Returns the bytes at `offset`, fewer at the end of the file. Never allocates more than the file's length.
+    /// Returns `length` bytes at `offset`, or fewer at the end of the file. It never allocates more
+    /// than the file's length.
     fn at(&mut self, offset: u64, length: u64) -> Result<&[u8], OpenError> {
         let offset = offset.min(self.segment.bytes);
         let end = (offset + length).min(self.segment.bytes);

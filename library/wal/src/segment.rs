@@ -1,4 +1,4 @@
-//! The headers of the log's files: one in front of each segment, and one in front of each batch.
+//! Segment headers and batch headers.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,8 @@ const BATCH_MAGIC: u32 = 0x4254_4c52;
 
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 64;
 pub(crate) const BATCH_HEADER_BYTES: usize = 40;
-/// The alignment of batches in a segment. It makes the search for batches in a damaged segment quick.
+/// The alignment of batches in a segment, which speeds up the search for batches in a corrupt
+/// segment.
 pub(crate) const ALIGNMENT: usize = 8;
 
 /// A segment's file.
@@ -21,11 +22,11 @@ pub(crate) struct Segment {
     pub(crate) number: u64,
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn DiskFile>,
-    /// The file's size in bytes. All of them are reserved on the disk.
+    /// The file's size in bytes, all of which is preallocated.
     pub(crate) bytes: u64,
 }
 
-/// The end of the chain of batches: the position after the last flushed batch.
+/// The end of the chain of batches, after the last synced batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Chain {
     /// The number of the next batch.
@@ -38,9 +39,9 @@ pub(crate) struct Chain {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     pub(crate) identity: u64,
-    /// The offset at which the previous segment ended. The bytes behind it are a torn write and mean nothing.
+    /// The offset at which the previous segment ends. Any bytes after it are a torn write.
     pub(crate) previous_end: u64,
-    /// The end of the chain when the segment began.
+    /// The end of the chain when the segment was started.
     pub(crate) chain: Chain,
     /// The length of the segment's file, which never changes once the segment is in use.
     pub(crate) bytes: u64,
@@ -60,19 +61,19 @@ pub(crate) struct BatchHeader {
     pub(crate) checksum: u32,
 }
 
-/// The meaning of a segment file's first bytes.
+/// The result of parsing the first bytes of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Beginning {
     Begun(SegmentHeader),
-    /// The segment was not begun: the bytes are zeros, leftovers of a recycled file, or a torn or damaged header.
+    /// The bytes are zeros, stale data in a recycled file, or a torn or corrupt header.
     NotBegun,
     Newer(u32),
 }
 
-/// Returns the number that marks a segment's own bytes. Leftovers in a recycled file carry another number and never
-/// validate.
+/// Returns the id that marks data as belonging to a segment. Stale data in a recycled file has a
+/// different id, so it never validates.
 pub(crate) fn segment_identity(directory_id: u64, number: u64) -> u64 {
-    // This is the finaliser of splitmix64: distinct inputs give distinct outputs.
+    // The splitmix64 finalizer, which is a bijection.
     let mut mixed = directory_id ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -87,14 +88,14 @@ pub(crate) fn segment_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(segment_name(number))
 }
 
-/// Parses a segment's file name. Returns its number.
+/// Parses the segment number from a file name.
 pub(crate) fn segment_number(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(".log")?;
     let number = u64::from_str_radix(digits, 16).ok()?;
     (segment_name(number) == name).then_some(number)
 }
 
-/// Returns the bytes that a batch with a body of `length` bytes takes in the file.
+/// Returns the on-disk size of a batch with a body of `length` bytes.
 pub(crate) fn batch_bytes(length: usize) -> usize {
     (BATCH_HEADER_BYTES + length).next_multiple_of(ALIGNMENT)
 }
@@ -145,11 +146,11 @@ impl SegmentHeader {
 }
 
 impl BatchHeader {
-    /// Writes the batch's header into the first `BATCH_HEADER_BYTES` of `out`. The body follows there already. Returns
-    /// the header's checksum.
+    /// Writes the header into the first `BATCH_HEADER_BYTES` of `out`, which must already contain
+    /// the body after them. Returns the header's checksum.
     pub(crate) fn write(out: &mut [u8], identity: u64, chain: Chain, opening: bool) -> u32 {
         let (mut header, body) = out.split_at_mut(BATCH_HEADER_BYTES);
-        let length = u32::try_from(body.len()).expect("a batch is limited far below 4 GiB");
+        let length = u32::try_from(body.len()).expect("batch should be smaller than 4 GiB");
         let mut rest = BytesMut::with_capacity(BATCH_HEADER_BYTES - 8);
         rest.put_u64_le(identity);
         rest.put_u64_le(chain.next);
@@ -164,7 +165,8 @@ impl BatchHeader {
         checksum
     }
 
-    /// Parses the header at the start of `bytes`. Returns `None` unless it is whole and belongs to this segment.
+    /// Parses the header at the start of `bytes`. Returns `None` unless it is intact and belongs to
+    /// this segment.
     pub(crate) fn parse(mut bytes: &[u8], identity: u64) -> Option<Self> {
         if bytes.len() < BATCH_HEADER_BYTES || bytes.get_u32_le() != BATCH_MAGIC {
             return None;
@@ -189,8 +191,8 @@ impl BatchHeader {
         (header.identity == identity).then_some(header)
     }
 
-    /// Returns whether `bytes` look like the beginning of an unfinished batch of this segment. A whole header of
-    /// another segment is a leftover of a recycled file.
+    /// Returns whether `bytes` looks like the start of a torn batch of this segment. An intact
+    /// header from another segment is stale data in a recycled file.
     pub(crate) fn looks_begun(bytes: &[u8], identity: u64) -> bool {
         let is_valid = |mut named: &[u8]| Self::parse(bytes, named.get_u64_le()).is_some();
         let is_leftover = || bytes.get(8..16).is_some_and(is_valid);
@@ -198,7 +200,7 @@ impl BatchHeader {
             || bytes.starts_with(&BATCH_MAGIC.to_le_bytes()) && !is_leftover()
     }
 
-    /// Returns whether the batch header in `bytes` names this segment, whole or not.
+    /// Returns whether the batch header in `bytes`, intact or not, carries this segment's id.
     pub(crate) fn names_segment(bytes: &[u8], identity: u64) -> bool {
         let named = bytes.get(8..16);
         named.is_some_and(|named| named == identity.to_le_bytes())

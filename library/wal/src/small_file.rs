@@ -1,4 +1,5 @@
-//! Small files that are always replaced as a whole: magic, format version, checksum, content.
+//! Small files that are replaced atomically. Each consists of a magic number, a format version, a
+//! checksum and the content.
 
 use std::io;
 use std::path::Path;
@@ -11,8 +12,8 @@ use crate::error::{Damage, OpenError};
 
 const HEADER_BYTES: usize = 16;
 
-/// A small file as it was read. Check `is_valid` before you trust its version, and call [`SmallFile::content`] for a
-/// checked content.
+/// A small file that has been read but not validated. Check `is_valid` before trusting its version,
+/// and use [`SmallFile::content`] to get verified content.
 pub(crate) struct SmallFile {
     pub(crate) version: u32,
     /// Whether the checksum matches.
@@ -21,8 +22,8 @@ pub(crate) struct SmallFile {
 }
 
 impl SmallFile {
-    /// Reads the file at `path`, at most `bytes_max` of it. Returns `None` if there is no file. A file with another
-    /// magic is damage, described by `wrong_magic`.
+    /// Reads at most `bytes_max` bytes of the file at `path`, or returns `None` if it does not
+    /// exist. A wrong magic number is reported as corruption, with the message `wrong_magic`.
     pub(crate) fn read(
         disk: &dyn Disk,
         path: &Path,
@@ -47,11 +48,11 @@ impl SmallFile {
         }))
     }
 
-    /// Returns the content if the checksum matches and the version is ours.
+    /// Returns the content if the checksum and the format version match.
     pub(crate) fn content(self, path: &Path) -> Result<Bytes, OpenError> {
         match self.version == FORMAT_VERSION && self.is_valid {
             true => Ok(self.content),
-            false => Err(Damage::new(path, 0, "its checksum does not match").into()),
+            false => Err(Damage::new(path, 0, "checksum mismatch").into()),
         }
     }
 }

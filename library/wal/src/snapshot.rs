@@ -1,4 +1,5 @@
-//! Snapshots: files beside the log. A snapshot is either whole and checked, or does not exist (rule 10).
+//! Snapshot files, stored next to the log. A snapshot becomes visible atomically, once it is
+//! complete and synced.
 
 mod reader;
 mod receive;
@@ -25,20 +26,20 @@ const BASE_BYTES_MAX: usize = 1 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 const KEPT: usize = 2;
 
-/// The reason why a snapshot could not be written, stored or opened.
+/// An error returned when a snapshot cannot be written, stored or opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// The disk is full. The unfinished snapshot was removed. Make room and begin again.
-    #[error("no space left for the snapshot {}; make room on the disk", file.display())]
+    /// The disk is full. The unfinished snapshot was removed.
+    #[error("no space left for the snapshot {}; free up disk space", file.display())]
     NoSpace {
         /// The file.
         file: PathBuf,
     },
-    /// The snapshot was made in another data directory, so it does not fit this one's log.
+    /// The snapshot was created in another data directory, so it does not match this log.
     #[error(
-        "snapshot {} belongs to data directory {recorded:016x}, not to {given:016x}, in which it is; take it out of there \
-         and try again", file.display()
+        "snapshot {} belongs to data directory {recorded:016x}, not to {given:016x}; move it out \
+         of this directory and retry", file.display()
     )]
     OtherDirectory {
         /// The file.
@@ -48,15 +49,15 @@ pub enum SnapshotError {
         /// The id of the data directory that the file was found in.
         given: u64,
     },
-    /// The newest snapshot is damaged, and no older one reaches the beginning of the log.
+    /// The newest snapshot is corrupt, and no older one reaches the start of the log.
     #[error("{damage}; no older snapshot reaches the log, which begins after {log_base}")]
     Unusable {
-        /// The newest snapshot's damage.
+        /// The corruption in the newest snapshot.
         damage: Damage,
         /// The position after which the log begins.
         log_base: Position,
     },
-    /// No snapshot reaches the beginning of the log.
+    /// No snapshot reaches the start of the log.
     #[error("no snapshot in {} reaches the log, which begins after {log_base}", dir.display())]
     Missing {
         /// The snapshots' directory.
@@ -69,7 +70,7 @@ pub enum SnapshotError {
     Io {
         /// The file or directory.
         file: PathBuf,
-        /// The operating system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -85,7 +86,7 @@ impl SnapshotError {
     }
 }
 
-/// The snapshots of a replica, in a directory of their own. The store keeps the newest two.
+/// The directory that holds a replica's two newest snapshots.
 #[derive(Clone)]
 pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
@@ -97,20 +98,23 @@ pub struct SnapshotStore {
 
 /// The snapshot to start from.
 pub struct Newest {
-    /// The snapshot, checked from end to end. `None` if there is none and the log begins at its very first entry.
+    /// The fully verified snapshot, or `None` if there is none and the log has never been
+    /// compacted.
     pub snapshot: Option<SnapshotReader>,
-    /// The damaged snapshots that are newer. They are worth a line in the program's log.
+    /// Newer snapshots that were skipped because they are corrupt. The caller should log them.
     pub damaged: Vec<Damage>,
 }
 
 impl SnapshotStore {
-    /// Opens the store in `dir` for the data directory with this id, and creates it if there is none. Removes
-    /// the files of unfinished writers. Makes the names of the finished snapshots durable, because a killed process may
-    /// not have done so.
+    /// Opens or creates the store in `dir` for the data directory with the given id.
+    ///
+    /// It removes the files of unfinished writers, and syncs the directory in case a killed process
+    /// did not.
     ///
     /// # Errors
-    /// [`SnapshotError::OtherDirectory`] if a snapshot was made in another data directory, and any other error of the
-    /// disk.
+    ///
+    /// Returns [`SnapshotError::OtherDirectory`] if a snapshot was created in another data
+    /// directory, and another error if I/O fails.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, directory_id: u64) -> Result<Self, SnapshotError> {
         let failed = |error| SnapshotError::io(dir, error);
         disk.create_dir(dir).map_err(failed)?;
@@ -122,14 +126,14 @@ impl SnapshotStore {
         disk.sync_dir(dir).map_err(failed)?;
         let store = Self::existing(disk, dir, directory_id);
         for position in store.list()? {
-            // Older snapshots are checked too: a later `finish` would remove one of another directory. Damage does not
-            // matter here, since `newest` reports it.
+            // Check older snapshots too, because a later `finish` would delete one that belongs to
+            // another directory. Corruption is ignored here, because `newest` reports it.
             drop(store.read(position)?);
         }
         Ok(store)
     }
 
-    /// Returns the store in `dir` for reading. Creates and removes nothing.
+    /// Returns the store in `dir` for reading, without modifying the directory.
     pub(crate) fn existing(disk: Arc<dyn Disk>, dir: &Path, directory_id: u64) -> Self {
         Self {
             disk,
@@ -139,10 +143,11 @@ impl SnapshotStore {
         }
     }
 
-    /// Returns the positions of the finished snapshots, oldest first. The snapshots may be damaged.
+    /// Returns the positions of the finished snapshots, oldest first. They may be corrupt.
     ///
     /// # Errors
-    /// Any error of the disk.
+    ///
+    /// Fails on an I/O error.
     pub fn list(&self) -> Result<Vec<Position>, SnapshotError> {
         let names = match self.disk.list(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -153,12 +158,13 @@ impl SnapshotStore {
         Ok(positions)
     }
 
-    /// Opens the newest intact snapshot that reaches the beginning of the log, which is after `log_base`. Checks every
-    /// byte. A log that begins at its very first entry needs no snapshot.
+    /// Opens and fully verifies the newest intact snapshot that reaches `log_base`, the position
+    /// after which the log starts. A log that has never been compacted needs no snapshot.
     ///
     /// # Errors
-    /// [`SnapshotError::Unusable`] or [`SnapshotError::Missing`] if there is no such snapshot, and any other error of
-    /// the disk.
+    ///
+    /// Returns [`SnapshotError::Unusable`] or [`SnapshotError::Missing`] if there is no such
+    /// snapshot, and another error if I/O fails.
     pub fn newest(&self, log_base: Position) -> Result<Newest, SnapshotError> {
         let mut damaged = Vec::new();
         for position in self.list()?.into_iter().rev() {
@@ -186,11 +192,12 @@ impl SnapshotStore {
         })
     }
 
-    /// Opens the snapshot at `position`. Its content is checked once it is read to the end.
+    /// Opens the snapshot at `position`. Its content is verified when it is read to the end.
     ///
     /// # Errors
-    /// [`SnapshotError::Missing`] if there is none, [`SnapshotError::Unusable`] if it is damaged, and any other error
-    /// of the disk.
+    ///
+    /// Returns [`SnapshotError::Missing`] if it does not exist, [`SnapshotError::Unusable`] if it
+    /// is corrupt, and another error if I/O fails.
     pub fn at(&self, position: Position) -> Result<SnapshotReader, SnapshotError> {
         let (dir, log_base) = (self.dir.clone(), position);
         if !self.list()?.contains(&position) {
@@ -214,16 +221,18 @@ impl SnapshotStore {
             Err(damage) => return Ok(Err(damage)),
         };
         if reader.base.position != position {
-            let what = format!("it is of {}, not {position}", reader.base.position);
+            let what = format!("the snapshot is at {}, expected {position}", reader.base.position);
             return Ok(Err(Damage::new(reader.path, 0, what)));
         }
         Ok(reader.check()?.map(|()| reader))
     }
 
-    /// Begins a snapshot of the state at `base`. The snapshot exists once [`SnapshotWriter::finish`] has returned.
+    /// Starts writing a snapshot of the state at `base`. It becomes visible when
+    /// [`SnapshotWriter::finish`] returns.
     ///
     /// # Errors
-    /// Any error of the disk.
+    ///
+    /// Fails on an I/O error.
     pub fn begin(&self, base: &Base) -> Result<SnapshotWriter, SnapshotError> {
         let number = self.temporaries.fetch_add(1, Ordering::Relaxed);
         let path = self.dir.join(format!("{number:x}.tmp"));
@@ -262,11 +271,12 @@ impl SnapshotStore {
     /// Removes the snapshot at `position`. Open readers can still read it.
     ///
     /// # Errors
-    /// Any error of the disk.
+    ///
+    /// Fails on an I/O error.
     pub fn remove(&self, position: Position) -> Result<(), SnapshotError> {
         let path = self.dir.join(name(position));
         match self.disk.remove(&path) {
-            // Two writers that finished at the same time removed the same snapshot.
+            // Two writers that finish concurrently may remove the same snapshot.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             removed => removed.map_err(|error| SnapshotError::io(&path, error))?,
         }
@@ -280,7 +290,7 @@ impl SnapshotStore {
         positions[..old_count]
             .iter()
             .try_for_each(|position| self.remove(*position))?;
-        // A partly received snapshot that is older than a finished one is of no use any more.
+        // A partially received snapshot is obsolete once a newer one is finished.
         let newest = positions.last().map(|position| name(*position));
         self.remove_parts(|part| newest.as_deref().is_some_and(|newest| part < newest))
     }
@@ -312,8 +322,8 @@ impl Drop for Unfinished {
     }
 }
 
-/// A writer of a snapshot, made here or received. If it is dropped before it is finished, its file is removed, unless
-/// the snapshot is [received](SnapshotStore::receive).
+/// A writer for a local or received snapshot. Dropping it before it is finished removes its file,
+/// unless the snapshot is being [received](SnapshotStore::receive).
 pub struct SnapshotWriter {
     store: SnapshotStore,
     unfinished: Unfinished,
@@ -321,7 +331,7 @@ pub struct SnapshotWriter {
     base: Base,
     /// The offset of the content in the file.
     content: u64,
-    /// The number of bytes written to the file. Those in `buffer` follow.
+    /// The number of bytes written to the file, excluding those in `buffer`.
     written: u64,
     buffer: BytesMut,
     length: u64,
@@ -329,12 +339,12 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Returns the base: the state that the snapshot covers.
+    /// Returns the snapshot metadata.
     pub fn base(&self) -> &Base {
         &self.base
     }
 
-    /// Returns the number of content bytes so far. This is the offset of the next piece.
+    /// Returns the number of content bytes so far, which is the offset of the next chunk.
     pub fn length(&self) -> u64 {
         self.length
     }
@@ -347,7 +357,8 @@ impl SnapshotWriter {
     /// Appends to the content.
     ///
     /// # Errors
-    /// Any error of the disk. Drop the writer after an error.
+    ///
+    /// Fails on an I/O error, after which the writer should be dropped.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
         self.checksum = crc32c::crc32c_append(self.checksum, bytes);
         self.length += bytes.len() as u64;
@@ -358,10 +369,12 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Takes a received piece that begins at `offset` of the content. Returns the offset of the next piece. If the
-    /// piece overlaps earlier ones, only its new part is used. A piece behind a gap is ignored.
+    /// Writes a received chunk that starts at `offset` in the content, and returns the offset of
+    /// the next chunk. Bytes that were already written are skipped, and a chunk that would leave a
+    /// gap is ignored.
     ///
     /// # Errors
+    ///
     /// See [`SnapshotWriter::write`].
     pub fn piece(&mut self, offset: u64, bytes: &[u8]) -> Result<u64, SnapshotError> {
         let known = self.length.checked_sub(offset);
@@ -395,11 +408,12 @@ impl SnapshotWriter {
         self.write_out()
     }
 
-    /// Makes the snapshot durable under its name, and removes all but the newest two. The log may be dropped up to the
-    /// snapshot's base only after this has returned (P43).
+    /// Syncs the snapshot, renames it into place, and removes all but the two newest snapshots. The
+    /// log must not be compacted up to the snapshot before this returns.
     ///
     /// # Errors
-    /// Any error of the disk. It is then unknown whether the snapshot exists.
+    ///
+    /// Fails on an I/O error, after which the snapshot may or may not exist.
     pub fn finish(mut self) -> Result<Base, SnapshotError> {
         self.end()?;
         let flushed = self.file.sync_data();

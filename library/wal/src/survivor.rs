@@ -1,5 +1,4 @@
-//! The directory of a replica whose group has lost its majority. It can be read without a change, and recovered as a
-//! whole.
+//! Inspection and quorum-loss recovery of a stopped replica's data directory.
 
 use std::io;
 use std::ops::Range;
@@ -20,8 +19,8 @@ use crate::snapshot::SnapshotStore;
 use crate::upkeep::Upkeep;
 use crate::{Options, Wal};
 
-/// The directory of a stopped replica. It is locked as long as this value lives. Only [`rewrite`](Self::rewrite) and
-/// [`finish`](Self::finish) change it.
+/// The data directory of a stopped replica, which stays locked until this value is dropped. Only
+/// [`rewrite`](Self::rewrite) and [`finish`](Self::finish) modify it.
 pub struct Survivor {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -37,25 +36,27 @@ pub struct Survivor {
 /// The changes that a recovery makes to a replica's directory.
 #[derive(Clone, Debug)]
 pub struct Rewrite {
-    /// The new cluster's number. It must never have been used, so that no replica of the old cluster is accepted.
+    /// The new cluster id. It must never have been used, so that replicas of the old cluster are
+    /// rejected.
     pub cluster: u64,
-    /// The members that the new cluster begins with.
+    /// The initial members of the new cluster.
     pub initial_members: Vec<Member>,
-    /// The write for the log. It must end in an entry that the log can't have yet.
+    /// The write to append. Its last entry must not be in the log yet.
     pub write: Write,
 }
 
 impl Survivor {
-    /// Reads the directory `dir`. Returns `None` if it holds no replica.
+    /// Reads the directory `dir`. Returns `None` if it contains no replica.
     ///
     /// # Errors
+    ///
     /// See [`OpenError`]. [`OpenError::Locked`] means that the replica is running.
     pub fn read(
         disk: Arc<dyn Disk>,
         dir: &Path,
         options: Options,
     ) -> Result<Option<Self>, OpenError> {
-        // This check comes before the lock, which would create a file.
+        // Check before taking the lock, which would create a file.
         if Wal::identity(&*disk, dir)?.is_none() {
             return Ok(None);
         }
@@ -90,8 +91,8 @@ impl Survivor {
         }))
     }
 
-    /// Returns the replica that the directory belongs to. After an unfinished recovery, this is the identity that the
-    /// finished one will have.
+    /// Returns the replica's identity. If a recovery was interrupted, this is the identity after it
+    /// completes.
     pub fn identity(&self) -> Identity {
         let recorded = self.recorded.clone();
         match &self.plan {
@@ -105,7 +106,7 @@ impl Survivor {
         &self.restored
     }
 
-    /// Returns the unfinished write at the log's end, if there is one. The next start cuts it off.
+    /// Returns the torn write at the end of the log, if any. The next startup truncates it.
     pub fn torn(&self) -> Option<&Torn> {
         self.torn.as_ref()
     }
@@ -116,22 +117,23 @@ impl Survivor {
         SnapshotStore::existing(self.disk.clone(), &dir, self.recorded.directory_id)
     }
 
-    /// Returns whether a recovery was begun on this directory, finished or not.
+    /// Returns whether a recovery was ever started on this directory.
     pub fn is_recovered(&self) -> bool {
         self.plan.is_some()
     }
 
-    /// Returns whether a crash has interrupted a recovery. [`finish`](Self::finish) completes it, and so does the next
-    /// start.
+    /// Returns whether a crash interrupted a recovery. Both [`finish`](Self::finish) and the next
+    /// startup complete it.
     pub fn is_unfinished(&self) -> bool {
         let plan = self.plan.as_ref();
         plan.is_some_and(|plan| plan.cluster != self.recorded.cluster || plan.is_pending(&self.wal))
     }
 
-    /// Completes a recovery that a crash has interrupted.
+    /// Completes a recovery that a crash interrupted.
     ///
     /// # Errors
-    /// See [`OpenError`]. The call can be repeated on the directory after an error.
+    ///
+    /// See [`OpenError`]. The operation can be retried after an error.
     pub fn finish(mut self) -> Result<(), OpenError> {
         self.make_durable()?;
         match self.plan.take() {
@@ -140,23 +142,26 @@ impl Survivor {
         }
     }
 
-    /// Moves the directory to another cluster, with all that its log holds. A crash at any step leaves the directory
-    /// either unchanged or recovered. In the second case the next start completes the missing steps.
+    /// Moves the directory to a new cluster, keeping its log. The operation is atomic: after a
+    /// crash, the directory is either unchanged, or the next startup completes the remaining steps.
     ///
     /// # Errors
+    ///
     /// See [`OpenError`].
     ///
     /// # Panics
-    /// If the write has no entries, or its entries do not follow the log. Nothing was changed then.
+    ///
+    /// Panics without changing anything if the write has no entries, or if its entries do not
+    /// follow the log.
     pub fn rewrite(mut self, rewrite: Rewrite) -> Result<(), OpenError> {
         let has_entries = !rewrite.write.entries.is_empty();
-        assert!(has_entries, "a recovery ends in an entry");
+        assert!(has_entries, "a recovery must write at least one entry");
         self.make_durable()?;
         let now = Former {
             cluster: self.recorded.cluster,
             initial_members: self.recorded.initial_members.clone(),
         };
-        // After a second recovery, the operator's settings still name the cluster from before the first one.
+        // After a second recovery, the operator's settings still refer to the original cluster.
         let former = self.plan.take().map_or(now, |plan| plan.former);
         let plan = Plan {
             cluster: rewrite.cluster,
@@ -164,7 +169,7 @@ impl Survivor {
             former,
             write: rewrite.write,
         };
-        // This check comes before the plan is stored: every start would fail on a plan that the log can't take.
+        // Check before storing the plan, because an invalid plan would make every startup fail.
         plan.check(&self.wal)?;
         plan.store(&*self.disk, &self.dir, &self.recorded)?;
         self.finish_plan(&plan)
@@ -175,7 +180,7 @@ impl Survivor {
         plan.finish(&*self.disk, &self.dir, recorded, &mut self.wal)
     }
 
-    /// Makes the recovered state durable, as a start does before it trusts that state.
+    /// Syncs the state that was read, as startup does before relying on it.
     fn make_durable(&mut self) -> Result<(), OpenError> {
         let newest_batch = self.newest_batch.take();
         let newest_batch = newest_batch.as_ref();

@@ -1,4 +1,4 @@
-//! Tests of the log on a disk that fails in every way we know.
+//! Tests of the log on a simulated disk with fault injection.
 
 mod basic;
 mod crash;

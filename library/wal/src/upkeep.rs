@@ -1,5 +1,5 @@
-//! The maintenance of segments, off the append path: drops those at the front, and prepares the next one before it is
-//! needed.
+//! Segment maintenance, off the append path: deletes compacted segments, and preallocates the next
+//! one before it is needed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,18 +17,18 @@ use crate::{Appended, Options};
 const FILL_BYTES: u64 = 1 << 20;
 const PREPARED_NAME: &str = "prepared.tmp";
 const RECYCLED_MAX: usize = 2;
-/// If a new segment would leave less free space than this, it is as small as possible: whoever makes room on the disk may need
-/// some, too.
+/// If a new segment would leave less free space than this, it gets the minimum size, because
+/// freeing disk space may itself need some.
 const LEFT_BYTES: u64 = 64 << 20;
-/// The number of segments after which new ones double in size. The size doubles again after as many more, up to
-/// `DOUBLED_BYTES_MAX`.
+/// The number of segments after which new segments double in size. The size keeps doubling at this
+/// interval, up to `DOUBLED_BYTES_MAX`.
 const SEGMENTS_BEFORE_DOUBLING: usize = 64;
 const DOUBLINGS_MAX: usize = 6;
 const DOUBLED_BYTES_MAX: u64 = 256 << 20;
 
-/// The state that the log, its readers and its upkeep share.
+/// The state shared by the log, its readers and its maintenance.
 ///
-/// Lock order: `upkeep`, then `index`. `index` is never held during a disk operation.
+/// Lock order: `upkeep`, then `index`. `index` is never held during I/O.
 pub(crate) struct Shared {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
@@ -41,32 +41,32 @@ pub(crate) struct Shared {
     pub(crate) closed: Mutex<Option<String>>,
 }
 
-/// The places of all durable entries.
+/// The locations of all durable entries.
 pub(crate) struct Index {
     pub(crate) log: LogState,
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
-    /// The number and size of the segment that appends go to.
+    /// The number and size of the active segment.
     pub(crate) active: (u64, u64),
     /// The end of the newest synced batch.
     pub(crate) synced: LogOffset,
 }
 
-/// The state that only the upkeep changes.
+/// The state that only maintenance modifies.
 pub(crate) struct Upkeep {
     pub(crate) manifest: Manifest,
-    /// The next segment. It is listed and its space is reserved, but it is not begun.
+    /// The next segment, which is listed and preallocated but still unused.
     pub(crate) spare: Option<Arc<Segment>>,
-    /// The files of dropped segments that have the full size. They become new segments.
+    /// Full-size files of dropped segments, which are reused for new segments.
     pub(crate) recycled: Vec<PathBuf>,
     /// The directory's lock, held as long as the log is open.
     pub(crate) lock: Option<Box<dyn DiskLock>>,
 }
 
-/// The reason why a segment could not be prepared.
+/// The reason why a segment could not be preallocated.
 enum PrepareError {
-    /// The disk is full, or too many files are open. Nothing has changed, so a later attempt may succeed.
+    /// The disk is full, or too many files are open. Nothing has changed, so a retry may succeed.
     Full,
-    /// An operation failed, and it is unknown what the disk holds.
+    /// An operation failed, leaving the disk in an unknown state.
     Failed(PathBuf, io::Error),
 }
 
@@ -81,24 +81,26 @@ fn prepare_error(path: &Path) -> impl Fn(io::Error) -> PrepareError {
     }
 }
 
-/// A handle that maintains the log on any thread.
+/// A handle for running log maintenance on any thread.
 #[derive(Clone)]
 pub struct Upkeeper {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl Upkeeper {
-    /// Does the same as [`Wal::maintenance`](crate::Wal::maintenance), while another thread appends.
+    /// Like [`Wal::maintenance`](crate::Wal::maintenance), but can run concurrently with appends.
     ///
     /// # Errors
+    ///
     /// See [`Wal::maintenance`](crate::Wal::maintenance).
     pub fn run(&self) -> Result<Appended, AppendError> {
         self.shared.maintain()
     }
 
-    /// Does the same as [`Wal::checkpoint`](crate::Wal::checkpoint), while another thread appends.
+    /// Like [`Wal::checkpoint`](crate::Wal::checkpoint), but can run concurrently with appends.
     ///
     /// # Errors
+    ///
     /// See [`Wal::checkpoint`](crate::Wal::checkpoint).
     pub fn checkpoint(&self) -> Result<(), AppendError> {
         self.shared.checkpoint()
@@ -120,7 +122,7 @@ impl Shared {
         }
     }
 
-    /// Closes the log for good (rule 2).
+    /// Closes the log permanently, because a failed write or fsync must not be retried.
     pub(crate) fn fail(&self, file: PathBuf, source: io::Error) -> AppendError {
         self.close(format!("writing {} failed: {source}", file.display()));
         AppendError::Failed { file, source }
@@ -159,8 +161,8 @@ impl Shared {
         changed.map_err(|error| self.fail(upkeep.manifest.path().to_path_buf(), error))
     }
 
-    /// Drops the segments at the front that hold no entry of the log any more. The first remaining segment begins with the
-    /// hard state and the base, so no vote is lost.
+    /// Drops the leading segments that no longer contain live entries. No vote is lost, because
+    /// every segment starts with the hard state and the base.
     fn drop_head(&self, upkeep: &mut Upkeep) -> Result<(), AppendError> {
         let listed = upkeep.manifest.listed();
         let first = {
@@ -187,13 +189,15 @@ impl Shared {
         Ok(())
     }
 
-    /// Keeps a dropped segment's file for later use, or removes it. A failure is harmless: the next start tries again.
+    /// Keeps a dropped segment's file for reuse, or deletes it. A failure is harmless, because the
+    /// next startup cleans up.
     fn recycle(&self, upkeep: &mut Upkeep, segment: Arc<Segment>) {
         let path = segment.path.clone();
         let full_size = segment.bytes == self.options.segment_bytes();
         // A reader that still holds the file must not see it overwritten.
         let unread = Arc::try_unwrap(segment).is_ok();
-        // On a full disk the next segments are small, so the file would only hold the room that they need.
+        // On a full disk, new segments are small, so this file would only occupy the space that
+        // they need.
         let has_room = !self.low_space.load(Ordering::Relaxed);
         if unread && full_size && has_room && upkeep.recycled.len() < RECYCLED_MAX {
             let name = path.with_extension("recycled");
@@ -216,8 +220,8 @@ impl Shared {
         }
     }
 
-    /// Makes a next segment of at least `need` bytes ready. Returns false if there is no space for it. With `fill`, the
-    /// segment is written with zeros, which makes later writes to it quicker.
+    /// Ensures that a next segment of at least `need` bytes exists, or returns `false` if there is
+    /// no space. With `fill`, the segment is zero-filled, which makes later writes faster.
     pub(crate) fn prepare(
         &self,
         upkeep: &mut Upkeep,
@@ -263,7 +267,8 @@ impl Shared {
             |(file, from)| Ok((file, from, planned)),
         )?;
         let path = segment_path(&self.dir, number);
-        // P49: the segment's name is durable and the manifest lists it before anything is written to it.
+        // The segment's name must be durable and listed in the manifest before anything is written
+        // to it.
         self.disk
             .rename(&from, &path)
             .map_err(prepare_error(&path))?;
@@ -271,9 +276,9 @@ impl Shared {
         let is_new = number > listed.last;
         let synced = self.disk.sync_dir(&self.dir);
         synced.map_err(|error| match is_new && is_out_of_files(&error) {
-            // Nothing was flushed, and the manifest does not list the new segment yet, so a later call can prepare it
-            // again. A segment that replaces a smaller spare of the same number can't be tried again: the rename has
-            // removed the listed file.
+            // Nothing was synced and the manifest does not list the new segment yet, so a later
+            // call can retry. Replacing a smaller spare with the same number cannot be retried,
+            // because the rename has removed the listed file.
             true => PrepareError::Full,
             false => failed(&self.dir, error),
         })?;
@@ -291,9 +296,9 @@ impl Shared {
         })
     }
 
-    /// Returns the size for the next segment. Segments double in size up to the configured one, so that a first start
-    /// is quick and a small log is small. Each segment is an open file, so a log that must keep many of them makes the
-    /// next ones larger.
+    /// Returns the size of the next segment. Sizes double up to the configured one, so that the
+    /// first startup is fast and a small log stays small. Because each segment holds a file
+    /// descriptor, sizes grow further if the log has many segments.
     fn planned_bytes(&self) -> u64 {
         let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
         let usual = self.options.segment_bytes();
@@ -321,8 +326,8 @@ impl Shared {
         None
     }
 
-    /// Makes a file of `planned` bytes. If there is not enough space, tries a half, a quarter and so on, but never less
-    /// than `need`. If little would be left, it begins with the least.
+    /// Creates a file of `planned` bytes. If space is short, the size is halved repeatedly, but
+    /// never below `need`. If little free space would remain, it starts with the minimum size.
     fn make_file(
         &self,
         planned: u64,
@@ -353,7 +358,7 @@ impl Shared {
     }
 }
 
-/// Makes a file with space for `bytes` bytes. With `fill`, writes zeros to all of them.
+/// Creates a preallocated file of `bytes` bytes, and zero-fills it if `fill` is set.
 pub(crate) fn reserve(
     disk: &dyn Disk,
     path: &Path,
@@ -374,7 +379,7 @@ pub(crate) fn reserve(
         while offset < bytes {
             let piece = &zeros[..FILL_BYTES.min(bytes - offset) as usize];
             file.write_at(piece, offset)?;
-            // The flushes are small, so that they do not delay the flushes of appends.
+            // Sync in small steps, to avoid delaying the syncs of appends.
             file.sync_data()?;
             offset += piece.len() as u64;
         }

@@ -1,4 +1,5 @@
-//! Opens the log and appends to it. An append costs one write and one flush, whatever it holds.
+//! Opens the log and appends to it. Each append takes one write and one fsync, regardless of its
+//! content.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -23,18 +24,19 @@ use crate::segment::{
 };
 use crate::upkeep::{Index, Shared, Upkeep, Upkeeper};
 
-/// The size limit of one append, in bytes (rule 12).
+/// The size limit of one append, in bytes.
 const APPEND_BYTES_MAX: usize = 1 << 30;
-/// The largest buffer that is kept for the next append, in bytes. A larger one is freed.
+/// The maximum size of the buffer that is reused between appends, in bytes.
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
 
-/// The sizes that the log works with, in bytes.
+/// The size settings of the log, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// The size of a segment once the log has grown. The first segment has 1 MiB, and each next one is twice as large.
-    /// At least 1 KiB.
+    /// The full size of a segment, at least 1 KiB. The first segment is 1 MiB, and sizes double
+    /// until they reach this value.
     pub segment_bytes: u64,
-    /// The size limit of the newest entries that [`Recovered`] carries, counted as [`Entry::bytes`] does. The last entry is there in any case.
+    /// The size limit for the newest entries that are returned in [`Recovered`], measured by
+    /// [`Entry::bytes`]. The last entry is always included.
     ///
     /// [`Entry::bytes`]: little_raft_core::Entry::bytes
     pub tail_bytes: usize,
@@ -58,58 +60,62 @@ impl Options {
         self.segment_bytes().min(1 << 20)
     }
 
-    /// Returns the room at the end of the last segment that is kept for [`Wal::make_room`].
+    /// Returns the space at the end of the last segment that is reserved for [`Wal::make_room`].
     fn kept_bytes(&self) -> u64 {
         (self.first_bytes() / 4).min(16 << 10)
     }
 }
 
-/// The content of a data directory, as [`Wal::open`] has found it.
+/// The contents of a data directory, as returned by [`Wal::open`].
 #[derive(Debug)]
 pub struct Recovered {
-    /// The replica that the directory belongs to. The boot number is that of this start.
+    /// The replica's identity, with the incarnation number of this startup.
     pub identity: Identity,
     /// The stored state.
     pub restored: Restored,
-    /// The unfinished write that a crash has left, if there was one. It is worth a line in the program's log.
+    /// The torn write that was truncated, if any. The caller should log it.
     pub torn: Option<Torn>,
 }
 
-/// The result of an append: everything in it is durable.
+/// The result of a successful, durable append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Whether the next segment can't be prepared, because the disk is full or too many files are open. The rest of the
-    /// present segment is then a reserve: refuse proposals and hand leadership over. [`Wal::maintenance`] clears the
-    /// flag when it finds space again.
+    /// Whether the next segment cannot be preallocated, because the disk is full or too many files
+    /// are open. The rest of the active segment is then a reserve, so the caller should reject
+    /// proposals and transfer leadership. [`Wal::maintenance`] clears the flag when space is
+    /// available again.
     pub low_space: bool,
 }
 
-/// The log of one data directory.
+/// The write-ahead log in a data directory.
 ///
-/// One thread appends. [`Wal::reader`] and [`Wal::upkeeper`] return handles for other threads. Any error but
-/// [`AppendError::NoSpace`], [`AppendError::TooLarge`] and [`AppendError::BadEntry`] closes the log for good (rule 2).
+/// One thread appends. [`Wal::reader`] and [`Wal::upkeeper`] return handles for other threads. Any
+/// error except [`AppendError::NoSpace`], [`AppendError::TooLarge`] and [`AppendError::BadEntry`]
+/// closes the log permanently.
 pub struct Wal {
     shared: Arc<Shared>,
     active: Arc<Segment>,
-    /// The offset of the next batch. Invariant: all batches before it are flushed.
+    /// The offset of the next batch. All batches before it are synced.
     end: u64,
     chain: Chain,
-    /// Whether the next batch must begin a new segment, because the bytes behind `end` are torn.
+    /// Whether the next batch must start a new segment, because a torn write follows `end`.
     must_roll: bool,
-    /// The manifest's file and path, accessible without the lock that the upkeep thread may hold.
+    /// The manifest's file and path, accessible without the lock that the maintenance thread may
+    /// hold.
     manifest: (Arc<dyn DiskFile>, PathBuf),
-    /// The buffer that batches are encoded in. It is reused from append to append.
+    /// The reusable buffer for encoding batches.
     buffer: BytesMut,
 }
 
 impl Wal {
-    /// Opens the log in `dir`, and creates it if there is none. Only one process can have it open.
+    /// Opens or creates the log in `dir`. Only one process can have it open at a time.
     ///
-    /// The start recovers the log, makes everything that it has found durable once more, and raises the boot number,
-    /// durably.
+    /// This runs crash recovery, syncs the recovered state again, and durably increments the
+    /// incarnation number.
     ///
     /// # Errors
-    /// See [`OpenError`]; each says what to do.
+    ///
+    /// See [`OpenError`].
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -146,7 +152,7 @@ impl Wal {
             .map(|range| (&*found.active, range));
         let mut recycled = make_durable(&*disk, dir, &identity, &manifest, newest_batch, &options)?;
         identity.boot = identity.boot.checked_add(1).ok_or_else(|| {
-            let what = "it was started more often than can be";
+            let what = "the incarnation number overflows";
             Damage::new(dir.join("identity"), 0, what)
         })?;
         store_identity(&*disk, dir, &identity, &mut recycled)?;
@@ -172,10 +178,11 @@ impl Wal {
         ))
     }
 
-    /// Returns the replica that `dir` belongs to, or `None` if the directory was never opened. Locks and changes
-    /// nothing.
+    /// Returns the identity stored in `dir`, or `None` if the directory was never opened. It
+    /// neither locks nor modifies the directory.
     ///
     /// # Errors
+    ///
     /// See [`OpenError`].
     pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
         let recorded = identity::load(disk, dir)?;
@@ -228,13 +235,11 @@ impl Wal {
         }
     }
 
-    /// Calls `look` with the state of the log.
     pub(crate) fn with_log<T>(&self, look: impl FnOnce(&LogState) -> T) -> T {
         let index = self.shared.index.read();
         look(&index.unwrap_or_else(PoisonError::into_inner).log)
     }
 
-    /// Calls `look` with the manifest.
     pub(crate) fn with_manifest<T>(&self, look: impl FnOnce(&Manifest) -> T) -> T {
         look(&self.shared.upkeep().manifest)
     }
@@ -251,18 +256,21 @@ impl Wal {
         })
     }
 
-    /// Makes these writes durable, in their order, with one write to the disk and one flush.
+    /// Persists the writes in order, with one write and one fsync.
     ///
-    /// When this returns, all writes are durable (rule 1) and can be read. An empty list is allowed.
+    /// When this returns, all writes are durable and readable. An empty list is allowed.
     ///
-    /// On a full disk, a base among the writes goes first if that frees a segment. It stays also if the writes are refused.
+    /// On a full disk, a base among the writes is stored first if that frees a segment. It is kept
+    /// even if the writes are then rejected.
     ///
     /// # Errors
-    /// [`AppendError::NoSpace`], [`AppendError::TooLarge`] and [`AppendError::BadEntry`] have written nothing else; any
-    /// other error closes the log for good (rule 2).
+    ///
+    /// After [`AppendError::NoSpace`], [`AppendError::TooLarge`] or [`AppendError::BadEntry`],
+    /// nothing else was written. Any other error closes the log permanently.
     ///
     /// # Panics
-    /// If a write's entries do not follow the log.
+    ///
+    /// Panics if a write's entries do not follow the log.
     pub fn append(&mut self, writes: &[&Write]) -> Result<Appended, AppendError> {
         self.shared.check_open()?;
         if writes.is_empty() {
@@ -280,9 +288,11 @@ impl Wal {
         Ok(self.shared.appended())
     }
 
-    /// Stores a base of these writes ahead of them, and drops the segments before it. Returns whether there was such a base.
+    /// Stores a base from these writes ahead of them, and drops the segments before it. Returns
+    /// whether there was such a base.
     ///
-    /// Otherwise a log that has filled its disk would stay full: the base would wait behind writes that wait for its room.
+    /// Without this, a log that has filled its disk would stay full, because the base would be
+    /// queued after writes that need the space it frees.
     fn make_room(&mut self, writes: &[&Write]) -> Result<bool, AppendError> {
         let active = self.active.number;
         let Some(write) = self.with_log(|log| log.write_that_frees_a_segment(writes, active))
@@ -296,11 +306,12 @@ impl Wal {
     }
 
     /// Records the end of the log in the manifest, so that crash recovery cannot mistake the loss
-    /// of earlier appends for a torn write. Call this about once a second, and before closing the
+    /// of earlier appends for a torn write. Call this about once per second, and before closing the
     /// log. It does no I/O if nothing was appended since the last checkpoint.
     ///
     /// # Errors
-    /// [`AppendError::Failed`] and [`AppendError::Closed`].
+    ///
+    /// Returns [`AppendError::Failed`] or [`AppendError::Closed`].
     pub fn checkpoint(&self) -> Result<(), AppendError> {
         self.shared.checkpoint()
     }
@@ -321,23 +332,26 @@ impl Wal {
         Ok(check_length(&self.active, length, self.active.bytes)?)
     }
 
-    /// Drops segments that the log needs no more, and prepares the next segment if it is not ready. Call this soon after each
-    /// append, and again while [`Appended::low_space`] is set. Usually there is nothing to do.
+    /// Drops compacted segments, and preallocates the next segment if necessary. Call this soon
+    /// after each append, and repeatedly while [`Appended::low_space`] is set. It usually has
+    /// nothing to do.
     ///
     /// # Errors
-    /// [`AppendError::Failed`] and [`AppendError::Closed`]. A full disk is no error, but `low_space`.
+    ///
+    /// Returns [`AppendError::Failed`] or [`AppendError::Closed`]. A full disk is not an error, and
+    /// is reported through `low_space`.
     pub fn maintenance(&mut self) -> Result<Appended, AppendError> {
         self.shared.maintain()
     }
 
-    /// Returns a handle that does [`Wal::maintenance`] on another thread, off the append path.
+    /// Returns a handle for running [`Wal::maintenance`] on another thread, off the append path.
     pub fn upkeeper(&self) -> Upkeeper {
         Upkeeper {
             shared: self.shared.clone(),
         }
     }
 
-    /// Returns a handle that reads durable entries while appends go on.
+    /// Returns a handle for reading durable entries concurrently with appends.
     pub fn reader(&self) -> Reader {
         Reader {
             shared: self.shared.clone(),
@@ -353,7 +367,7 @@ impl Wal {
         self.shared.dir.join("snapshots")
     }
 
-    /// Checks everything that recovery would refuse, before it is written.
+    /// Validates writes before they are stored, so that crash recovery never has to reject them.
     pub(crate) fn check(&self, writes: &[&Write]) -> Result<(), AppendError> {
         let mut draft = self.with_log(LogState::draft);
         let mut bytes = 0;
@@ -380,8 +394,9 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes and flushes one batch, in the next segment if this one is full. Returns the places of each write's
-    /// entries. The batch is refused unless `kept` bytes or a next segment remain behind it.
+    /// Writes and syncs one batch, in the next segment if the active one is full, and returns the
+    /// locations of each write's entries. The batch is rejected unless `kept` bytes or a next
+    /// segment remain after it.
     fn write_batch(&mut self, writes: &[&Write], kept: u64) -> Result<Vec<Vec<Run>>, AppendError> {
         let mut buffer = std::mem::take(&mut self.buffer);
         let written = self.write_batch_from(&mut buffer, writes, kept);
@@ -424,8 +439,8 @@ impl Wal {
         Ok(self.advance(self.end, buffer.len(), checksum))
     }
 
-    /// Begins the next segment with this batch. The segment's header, the opening record and the writes are still one
-    /// write and one flush.
+    /// Starts the next segment with this batch. The segment header, the opening record and the
+    /// writes still take one write and one fsync.
     fn write_next_segment(&mut self, buffer: &mut BytesMut, kept: u64) -> Result<u64, AppendError> {
         let need = buffer.len().next_multiple_of(ALIGNMENT) as u64 + kept;
         let next = self.next_segment(need)?;
@@ -447,7 +462,8 @@ impl Wal {
 
     fn next_segment(&self, need: u64) -> Result<Arc<Segment>, AppendError> {
         let mut upkeep = self.shared.upkeep();
-        // The new segment is not filled with zeros: that would delay this append. Appends to such a segment are slower.
+        // Skip zero-filling, which would delay this append, at the cost of slower appends to this
+        // segment.
         let ready = self.shared.prepare(&mut upkeep, need, false)?;
         let spare = upkeep.spare.clone().filter(|_| ready);
         spare.ok_or_else(|| AppendError::NoSpace {
@@ -463,13 +479,15 @@ impl Wal {
         offset: u64,
     ) -> Result<(), AppendError> {
         let written = segment.file.write_at(bytes, offset);
-        // Rule 2: neither a failed write nor a failed flush is tried again.
+        // A failed write or fsync is never retried, because the page cache can no longer be
+        // trusted.
         written
             .and_then(|()| segment.file.sync_data())
             .map_err(|error| self.shared.fail(segment.path.clone(), error))
     }
 
-    /// Makes `next` the active segment. Its first batch is flushed by now. `maintenance` then prepares a new spare.
+    /// Makes `next` the active segment, after its first batch has been synced. `maintenance` then
+    /// preallocates a new spare.
     fn begin(&mut self, next: Arc<Segment>) {
         self.shared.upkeep().spare = None;
         let index = self.shared.index.write();
@@ -480,7 +498,8 @@ impl Wal {
         self.must_roll = false;
     }
 
-    /// Moves the end of the chain behind the batch at `offset`. Returns the offset of the batch's body.
+    /// Advances the end of the chain past the batch at `offset`, and returns the offset of the
+    /// batch's body.
     fn advance(&mut self, offset: u64, bytes: usize, checksum: u32) -> u64 {
         self.end = offset + bytes.next_multiple_of(ALIGNMENT) as u64;
         self.chain = Chain {
@@ -490,7 +509,7 @@ impl Wal {
         offset + BATCH_HEADER_BYTES as u64
     }
 
-    /// Applies the flushed writes to the index, so that their entries can be read.
+    /// Applies the synced writes to the index, which makes their entries readable.
     fn commit(&self, writes: &[&Write], runs: Vec<Vec<Run>>) {
         let index = self.shared.index.write();
         let mut index = index.unwrap_or_else(PoisonError::into_inner);
@@ -510,10 +529,10 @@ impl Wal {
 }
 
 impl Drop for Wal {
-    /// Releases the directory's lock, even if readers live on.
+    /// Releases the directory's lock, even if readers still exist.
     fn drop(&mut self) {
         let mut upkeep = self.shared.upkeep();
-        self.shared.close("it was closed by its owner".into());
+        self.shared.close("the log was dropped".into());
         upkeep.lock = None;
     }
 }
@@ -529,7 +548,7 @@ fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
     Ok(())
 }
 
-/// Encodes a batch. Leaves room in front for the batch's header, and `lead` bytes before that.
+/// Encodes a batch, leaving space in front for its header and for `lead` more bytes before that.
 fn encode_batch(
     buffer: &mut BytesMut,
     lead: usize,
@@ -548,7 +567,7 @@ fn encode_batch(
         .collect()
 }
 
-/// Stores the identity. On a full disk it first removes the recycled files, which makes room.
+/// Stores the identity. If the disk is full, it deletes the recycled files and retries.
 fn store_identity(
     disk: &dyn Disk,
     dir: &Path,

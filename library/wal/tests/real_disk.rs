@@ -1,4 +1,4 @@
-//! Tests of the log on the real disk.
+//! Tests of the log on the real file system.
 
 mod skipped;
 
@@ -65,7 +65,7 @@ fn remembers_across_starts_and_locks_out_others() {
     assert_eq!(recovered.identity.boot, 1);
     wal.append(&[&vote(8)]).expect("appends");
     wal.maintenance().expect("upkeep");
-    let error = open(&dir).map(|_| ()).expect_err("is locked");
+    let error = open(&dir).map(|_| ()).expect_err("directory should be locked");
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     drop(wal);
     let (_wal, recovered) = open(&dir).expect("opens");
@@ -77,7 +77,7 @@ fn remembers_across_starts_and_locks_out_others() {
 fn a_file_in_the_place_of_the_directory_is_named() {
     let scratch = Scratch::new();
     fs::write(&scratch.0, "a file").expect("writes");
-    let error = open(&scratch.0).map(|_| ()).expect_err("is no directory");
+    let error = open(&scratch.0).map(|_| ()).expect_err("a file should not open as a directory");
     let named = error.to_string().contains(&*scratch.0.to_string_lossy());
     fs::remove_file(&scratch.0).expect("removes");
     assert!(named, "{error}");
@@ -97,11 +97,11 @@ fn a_hundred_appends() {
     assert_eq!(recovered.restored.hard_state.term, APPENDS as u64);
 }
 
-/// `strace` is the witness: each append is one positional write and one `fdatasync`, in this order.
+/// Uses `strace` to check that each append is one positional write followed by one `fdatasync`.
 #[test]
 fn the_system_sees_one_write_and_one_flush_an_append() {
     if Command::new("strace").arg("-V").output().is_err() {
-        return skipped("there is no strace");
+        return skipped("strace is not installed");
     }
     let scratch = Scratch::new();
     fs::create_dir_all(&scratch.0).expect("makes");
@@ -110,10 +110,10 @@ fn the_system_sees_one_write_and_one_flush_an_append() {
         .args(["-f", "-y", "-e", "trace=pwrite64,write,fdatasync,fsync"])
         .arg("-o")
         .arg(&trace)
-        .arg(std::env::current_exe().expect("a test has a path"))
+        .arg(std::env::current_exe().expect("test binary should have a path"))
         .args(["--exact", "a_hundred_appends"])
         .output()
-        .expect("strace starts");
+        .expect("strace should start");
     assert!(output.status.success(), "{output:?}");
     let trace = fs::read_to_string(&trace).expect("reads");
     let calls: Vec<&str> = trace
@@ -126,7 +126,8 @@ fn the_system_sees_one_write_and_one_flush_an_append() {
             .find(|name| line.contains(**name));
         *name.unwrap_or_else(|| panic!("unexpected: {line}"))
     });
-    // Creating the log fills the first segment and writes its header. Each start writes the newest batch again.
+    // Creating the log fills the first segment and writes its header. Each startup rewrites the
+    // newest batch.
     let pairs = 2 + 1 + APPENDS + 1;
     let expected = ["pwrite64(", "fdatasync("]
         .into_iter()

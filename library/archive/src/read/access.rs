@@ -11,7 +11,7 @@ use crate::history::{Branch, Origin};
 use crate::names::{HISTORIES, HistoryId};
 
 impl Archive {
-    /// Makes restores work without write access, by not recording the new cluster's history.
+    /// Allows restores without write access, by not recording the new cluster's timeline.
     ///
     /// Restore every member to the same [`Moment`](crate::Moment). The cluster id is derived from
     /// the restored state, so members with different states reject each other.
@@ -20,18 +20,18 @@ impl Archive {
         self
     }
 
-    /// Makes restores run all their checks, but skip writing the new cluster's history. Discard
-    /// the restored directory afterwards.
+    /// Makes restores run all their checks without writing the new cluster's timeline. Discard the
+    /// restored directory afterward.
     pub fn dry_run(mut self) -> Self {
         self.bucket.is_dry_run = true;
         self
     }
 
-    /// Checks that a restore can write its history, by creating and deleting an empty object. Call
+    /// Checks that a restore can write its timeline, by creating and deleting an empty object. Call
     /// it before a long replay. It does nothing if the archive is [read-only](Self::read_only).
     ///
     /// # Errors
-    /// If the store fails, or rejects the write.
+    /// Returns an error if the store is unreachable or rejects the write.
     pub fn check_writable(&self) -> Result<()> {
         let bucket = &self.bucket;
         // A mistyped URL must not create a directory.
@@ -41,9 +41,9 @@ impl Archive {
         let name = format!("{HISTORIES}/write-check");
         let written = bucket.write(&name, &[], PutMode::Create);
         written.map_err(|error| ArchiveError::NotWritable(error.into()))?;
-        // A restore doesn't need permission to delete, and readers ignore the object.
+        // A restore does not need permission to delete, and readers ignore the object.
         if let Err(error) = bucket.delete([name.clone()]) {
-            tracing::warn!("the empty object {name} remains in the archive: {error}");
+            tracing::warn!("cannot delete the empty test object {name} from the archive: {error}");
         }
         Ok(())
     }
@@ -52,7 +52,7 @@ impl Archive {
 impl Bucket {
     /// Returns the same branch for all members that are restored to the same state.
     pub fn derive_branch(&self, origin: &Origin, revision: u64, headroom: u64) -> Result<Branch> {
-        // The ends of the histories are left out, because they may advance between two restores.
+        // Ignore the ends of the timelines, because they may advance between two restores.
         let starts = self.histories()?.into_iter().map(|history| history.revision);
         let revision = starts.fold(revision, u64::max).saturating_add(headroom);
         let state = vec![origin.history.0, origin.index, origin.members, revision];

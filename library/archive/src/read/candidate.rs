@@ -1,4 +1,4 @@
-//! Decides whether one history has a moment, and how it relates to other histories.
+//! Determines whether a timeline contains a recovery target, and how it relates to other timelines.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,11 +13,11 @@ use crate::time::{moment, nanos};
 /// The longest wait for the next segment of an idle cluster.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// A history that has at least one segment.
+/// A timeline that has at least one segment.
 #[derive(Clone)]
 pub(super) struct Candidate {
     pub id: HistoryId,
-    /// Oldest first.
+    /// The snapshots, oldest first.
     pub snapshots: Vec<SnapshotName>,
     pub end: End,
     pub clock: WallClock,
@@ -27,14 +27,14 @@ pub(super) struct Candidate {
 pub(super) struct Choice {
     pub from: Candidate,
     pub snapshot: SnapshotName,
-    /// The history whose beginning is wanted.
+    /// The timeline whose starting point was requested.
     pub begun: Option<History>,
-    /// The cluster time at which the replay ends, if a time is wanted.
+    /// The cluster time at which the replay ends, if the target is a time.
     pub time: Option<u64>,
 }
 
 impl Candidate {
-    /// Returns whether the moment is in this history. A gap is only detected by the replay.
+    /// Returns whether this timeline covers the target. Gaps are detected only during the replay.
     pub fn has<M>(&self, wanted: &Moment<M>, all: &[Self], now: SystemTime) -> bool {
         let Some(first) = self.snapshots.first() else {
             return false;
@@ -46,7 +46,7 @@ impl Candidate {
         }
     }
 
-    /// Returns the cluster time of a moment that is given as a time.
+    /// Translates a target that is a time to cluster time.
     fn translate<M>(&self, wanted: &Moment<M>) -> Translation {
         let (Some(first), last) = (self.snapshots.first(), self.end.until) else {
             return Translation::Outside;
@@ -60,7 +60,7 @@ impl Candidate {
         }
     }
 
-    /// Returns the start of the replay for a moment that this history [has](Self::has).
+    /// Returns the start of the replay for a target that this timeline [covers](Self::has).
     pub fn start<M>(&self, wanted: &Moment<M>, since: Option<SystemTime>) -> Result<Choice> {
         let time = match self.translate(wanted) {
             Translation::Outside => None,
@@ -87,7 +87,8 @@ impl Candidate {
         })
     }
 
-    /// Returns the newest snapshot. With `since`, it goes back to that time, but not across a gap.
+    /// Returns the newest snapshot, or the newest before `since` if that is set. It never goes back
+    /// across a gap.
     fn newest_snapshot(&self, since: Option<SystemTime>) -> SnapshotName {
         let mut newest = self.snapshots[self.snapshots.len() - 1];
         for earlier in self.snapshots.iter().rev() {
@@ -104,8 +105,8 @@ impl Candidate {
         self.clock.at(self.end.until)
     }
 
-    /// Returns whether this history continues `other`: it was restored from the last entry of
-    /// `other`, which has not run since.
+    /// Returns whether this timeline continues `other`, which means that it was restored from the
+    /// last entry of `other` and that `other` has not run since.
     fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
         let origin = self.end.history.origin.as_ref();
         origin.is_some_and(|source| source.history == other.id && source.index >= other.end.last.0.index)
@@ -113,8 +114,8 @@ impl Candidate {
             && !self.snapshots.is_empty()
     }
 
-    /// Returns whether an operator opened this history by a restore after `other` had ended. An
-    /// idle cluster only seems to have ended until its next segment is overdue.
+    /// Returns whether this timeline was created by a restore after `other` had ended. An idle
+    /// cluster counts as ended only once its next segment is overdue.
     pub fn was_restored_after(&self, other: &Self, now: SystemTime) -> bool {
         let history = &self.end.history;
         history.origin.is_some()

@@ -1,6 +1,6 @@
-//! Finds the history that has a moment, and the snapshot from which it is nearest.
+//! Finds the timeline that contains a recovery target, and the nearest snapshot before it.
 //!
-//! If more than one history could be meant, the user has to choose.
+//! If more than one timeline matches, the user must choose.
 
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -18,10 +18,10 @@ use crate::time::{Utc, moment, nanos};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Archive {
-    /// Returns the wall clock of the history that has the [newest](Moment::Newest) moment.
+    /// Returns the wall clock of the timeline that contains the [newest](Moment::Newest) state.
     ///
     /// # Errors
-    /// If the store fails, or if no history or more than one could be meant.
+    /// Returns an error if a request to the store fails, or unless exactly one timeline matches.
     pub fn wall_clock(&self) -> Result<WallClock> {
         Ok(self.choose(&Moment::<()>::Newest)?.from.clock)
     }
@@ -32,14 +32,14 @@ impl Archive {
             return self.origin(find(&histories, id)?);
         }
         loop {
-            // The time is read first, so that the listing proves a silence up to it.
+            // Read the time first, so that the listing proves inactivity up to that time.
             let now = (self.wall)();
             let all = self.candidates(&histories, wanted)?;
             match self.meant(&all, wanted, now)[..] {
                 [one] => return one.start(wanted, self.since),
                 [] if all.iter().any(|candidate| candidate.will_reach(wanted, now)) => {}
                 [] => return Err(self.no_such_moment(&all, wanted)),
-                // Only one remains if the others stay silent a little longer.
+                // Only one will match if the others stay inactive a little longer.
                 _ if self.meant(&all, wanted, now + WAIT_MAX).len() == 1 => {}
                 ref several => return Err(self.ambiguous(several)),
             }
@@ -47,7 +47,7 @@ impl Archive {
         }
     }
 
-    /// Returns the histories that could be meant if none of them adds a segment until `now`.
+    /// Returns the timelines that match, assuming that none of them adds a segment before `now`.
     fn meant<'a, M>(
         &self,
         all: &'a [Candidate],
@@ -62,8 +62,8 @@ impl Archive {
         all.iter().filter(is_meant).collect()
     }
 
-    /// Returns whether `other` could be meant although only `chosen` has the moment. For example,
-    /// the cluster that ran at that time may have been restarted with empty disks by accident.
+    /// Returns whether the user may intend `other`, although only `chosen` contains the target. For
+    /// example, the cluster may have been restarted with empty disks by accident.
     fn rivals<M>(
         &self,
         other: &Candidate,
@@ -90,7 +90,7 @@ impl Archive {
             .ok_or(ArchiveError::NotRestored(begun.id))?;
         let from = self.candidate(origin.history)?;
         let from = from.filter(|candidate| candidate.snapshots.contains(&origin.snapshot));
-        let gone = || ArchiveError::NoSuchMoment("the history's origin is no longer kept".into());
+        let gone = || ArchiveError::NoSuchMoment("the timeline's origin has been deleted by retention".into());
         Ok(Choice {
             from: from.ok_or_else(gone)?,
             snapshot: origin.snapshot,
@@ -112,7 +112,8 @@ impl Archive {
     }
 
     fn candidate(&self, id: HistoryId) -> Result<Option<Candidate>> {
-        // In this order, the end is not before a snapshot, though the group may be writing.
+        // List the snapshots first, so that the end cannot precede a snapshot while the cluster is
+        // writing.
         let mut snapshots = self.bucket.snapshots(id)?;
         snapshots.retain(|snapshot| self.before.is_none_or(|before| *snapshot < before));
         let Some(end) = self.bucket.end(id)? else {
@@ -134,7 +135,7 @@ impl Archive {
         }
     }
 
-    /// Explains why no history has a moment.
+    /// Returns an error that explains why no timeline contains the target.
     fn no_such_moment<M>(&self, all: &[Candidate], wanted: &Moment<M>) -> ArchiveError {
         let in_cluster_time = matches!(wanted, Moment::ClusterTime(_));
         let shown = |of: &Candidate, time| match in_cluster_time {
@@ -149,11 +150,11 @@ impl Archive {
             return ArchiveError::Empty(self.bucket.url.to_string());
         };
         let (Moment::At(time) | Moment::ClusterTime(time)) = *wanted else {
-            return ArchiveError::NoSuchMoment("no history has this revision".into());
+            return ArchiveError::NoSuchMoment("no timeline contains this revision".into());
         };
         let (shown, oldest, newest) = (Utc(time), Utc::after(first), Utc(last));
         ArchiveError::NoSuchMoment(if time < first {
-            format!("'{shown}' is before its first one, '{oldest}'")
+            format!("'{shown}' is before the oldest restorable time, '{oldest}'")
         } else if time > last {
             let now = (self.wall)();
             let cause = if time > now {
@@ -164,10 +165,11 @@ impl Archive {
                 "the cluster has archived nothing since then"
             };
             format!(
-                "'{shown}' is after its newest one, '{newest}', which you get without --at; {cause}"
+                "'{shown}' is after the newest restorable time, '{newest}', which is the default \
+                 without --at; {cause}"
             )
         } else {
-            format!("'{shown}' is between two histories")
+            format!("'{shown}' is between two timelines")
         })
     }
 }
@@ -177,7 +179,8 @@ fn find(histories: &[History], id: HistoryId) -> Result<&History> {
     found.ok_or(ArchiveError::NoSuchHistory(id))
 }
 
-/// Returns the cluster that stands for this one at a moment: itself, or the one from which it was restored later.
+/// Returns the cluster that covers the target: the given one, or the ancestor from which it was
+/// later restored.
 fn ancestor<M>(histories: &[History], mut cluster: u64, wanted: &Moment<M>) -> u64 {
     let is_later = |history: &&History| match *wanted {
         Moment::At(time) | Moment::ClusterTime(time) => nanos(time) < history.opened,

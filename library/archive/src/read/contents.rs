@@ -1,4 +1,4 @@
-//! The contents of an archive: its histories, and the moments of each that can be restored.
+//! Lists the timelines of an archive, and their restorable time ranges.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -11,50 +11,51 @@ use crate::history::History;
 use crate::names::{HistoryId, SegmentName, SnapshotName};
 use crate::time::{Utc, moment};
 
-/// The hours that are listed at once. A busy one has 7,200 objects.
+/// The number of hourly directories that are listed concurrently. A busy hour has 7,200 objects.
 const LISTED_MAX: usize = 16;
 
-/// All histories of an archive, oldest first. As text, it is a list for people.
+/// All timelines of an archive, oldest first. Its `Display` output is a human-readable listing.
 #[derive(Clone, Debug)]
 pub struct Contents(pub Vec<Overview>);
 
-/// The overview of one history.
+/// A summary of one timeline.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Overview {
-    /// The history.
+    /// The id of the timeline.
     pub id: HistoryId,
-    /// The id of the cluster that writes it.
+    /// The id of the cluster that writes the timeline.
     pub cluster: u64,
-    /// The history and the moment from which it was restored, if it was.
+    /// The timeline and point in time from which this timeline was restored, if any.
     pub origin: Option<(HistoryId, SystemTime)>,
-    /// The times that can be restored, oldest first. There is a gap between each two.
+    /// The restorable time ranges, oldest first. Consecutive ranges are separated by a gap.
     pub spans: Vec<Span>,
-    /// Whether there is a gap after the last span, too.
+    /// Whether the last range is also followed by a gap.
     pub ends_with_gap: bool,
-    /// The times that the leader's wall clock showed before and after each of its jumps.
+    /// The leader's wall-clock times before and after each clock jump.
     pub clock_jumps: Vec<(SystemTime, SystemTime)>,
-    /// The number of its snapshots.
+    /// The number of snapshots.
     pub snapshots: usize,
-    /// The size of its objects in bytes.
+    /// The total size of the timeline's objects, in bytes.
     pub bytes: u64,
 }
 
-/// A time of which each moment can be restored.
+/// A time range in which any point can be restored.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Span {
-    /// The first and the last moment, by the leader's wall clock.
+    /// The first and last restorable times, according to the leader's wall clock.
     pub moments: RangeInclusive<SystemTime>,
-    /// The revisions at these moments. They are zero for a machine without revisions.
+    /// The revisions at these times. They are 0 for a state machine without revisions.
     pub revisions: RangeInclusive<u64>,
 }
 
 impl Archive {
-    /// Lists the archive. This goes by the names of objects: only a [replay](Self::replay) proves that they are undamaged.
+    /// Lists the timelines in the archive. The listing is based on object names, so only a
+    /// [replay](Self::replay) proves that the objects are intact.
     ///
     /// # Errors
-    /// If the store fails, has another key, or has no history.
+    /// Returns an error if a request to the store fails, the key is wrong, or the archive is empty.
     pub fn contents(&self) -> Result<Contents> {
         let histories = self.bucket.histories()?;
         if histories.is_empty() {
@@ -101,7 +102,7 @@ impl Archive {
         })
     }
 
-    /// Returns the runs of segments whose numbers follow each other, and the bytes of all segments.
+    /// Returns the runs of consecutively numbered segments, and the total size of all segments.
     fn runs(&self, history: HistoryId) -> Result<(Vec<RangeInclusive<SegmentName>>, u64)> {
         let (mut runs, mut bytes) = (Vec::<RangeInclusive<SegmentName>>::new(), 0);
         for hours in self
@@ -119,7 +120,8 @@ impl Archive {
         Ok((runs, bytes))
     }
 
-    /// Returns the moments of a run if it has a snapshot, and whether its last segment is of no use.
+    /// Returns the restorable range of a run that has a snapshot, and whether the run's last
+    /// segment is unusable.
     fn span(
         &self,
         history: HistoryId,
@@ -152,7 +154,7 @@ impl Archive {
         Ok(span.map(|span| (span, is_cut)))
     }
 
-    /// Returns the segment before this one.
+    /// Returns the segment that precedes `segment`.
     fn before(&self, history: HistoryId, segment: SegmentName) -> Result<Option<SegmentName>> {
         let hours = self.bucket.hours(history, SegmentName::BEGIN)?;
         for hour in hours
@@ -193,15 +195,15 @@ impl fmt::Display for Overview {
         );
         writeln!(
             f,
-            "history {id} of cluster {cluster:x}: {snapshots} snapshot{s}, {size:.3} MB"
+            "timeline {id} of cluster {cluster:x}: {snapshots} snapshot{s}, {size:.3} MB"
         )?;
         if let Some((history, time)) = self.origin {
-            writeln!(f, "  restored from history {history} at {}", Utc(time))?;
+            writeln!(f, "  restored from timeline {history} at {}", Utc(time))?;
         }
         if self.spans.is_empty() {
             writeln!(
                 f,
-                "  no moments: its group hasn't archived a snapshot yet, or all are too old"
+                "  nothing to restore: no snapshot has been archived yet, or all have expired"
             )?;
         }
         for (at, Span { moments, revisions }) in self.spans.iter().enumerate() {
@@ -216,7 +218,7 @@ impl fmt::Display for Overview {
                 (first, last) => writeln!(f, ", revisions {first} to {last}")?,
             }
             if self.ends_with_gap || at + 1 < self.spans.len() {
-                writeln!(f, "  GAP: the moments after that were not archived")?;
+                writeln!(f, "  GAP: the following period was not archived")?;
             }
         }
         for &(from, to) in &self.clock_jumps {

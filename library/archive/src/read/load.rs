@@ -1,4 +1,4 @@
-//! Loads the snapshot from which a replay starts, or an older one if it is corrupted.
+//! Loads the snapshot from which a replay starts, or an older one if it is corrupt.
 
 use std::io;
 
@@ -45,7 +45,7 @@ impl Bucket {
         let manifest: Manifest = self.read(&object)?;
         let stream = Parts::new(self.clone(), history, manifest.begun).download(manifest.parts);
         let replay = Replay::begin(machine, manifest.position, stream).map_err(|error| {
-            // An error of the download is returned unchanged.
+            // Return download errors unchanged.
             let download = error.downcast();
             download.unwrap_or_else(|source| ArchiveError::Snapshot { object, source })
         })?;

@@ -1,4 +1,4 @@
-//! A state machine at a moment of its past, and the new group that begins there.
+//! A past state of a state machine, and the creation of a new cluster from it.
 
 use std::path::Path;
 use std::time::SystemTime;
@@ -15,45 +15,49 @@ use crate::history::{Branch, History, Origin};
 use crate::names::{HistoryId, SnapshotName};
 use crate::time::nanos;
 
-/// A state machine at a moment of its past.
+/// A state machine that has been replayed to a point in time.
 pub struct Past<M> {
-    /// The history that has the moment.
+    /// The timeline that was replayed.
     pub history: HistoryId,
-    /// The moment, by the leader's wall clock.
+    /// The point in time, according to the leader's wall clock.
     pub time: SystemTime,
     pub(super) replay: Replay<M>,
     pub(crate) snapshot: SnapshotName,
     pub(super) clock: WallClock,
-    /// The history that begins with this moment, if that was asked for.
+    /// The timeline that starts at this point, if the target was its starting point.
     pub(super) begun: Option<History>,
     pub(super) bucket: Bucket,
 }
 
 impl<M: RawStateMachine> Past<M> {
-    /// The state machine.
+    /// Returns the state machine.
     pub fn machine(&self) -> &M {
         self.replay.machine()
     }
 
-    /// The time of the snapshot. The machine has applied each command from then on.
+    /// Returns the time of the snapshot that the replay started from. The state machine has applied
+    /// every command since then.
     pub fn replayed_since(&self) -> SystemTime {
         self.clock.at(self.snapshot.time)
     }
 
-    /// Makes the data directory of one member of a new group that begins with this state. Then start the replica as that of any new group.
+    /// Creates the data directory for one member of a new cluster that starts with this state.
+    /// Afterward, start the replica as you would in any new cluster.
     ///
-    /// The first member opens a history, whose id is returned. Replay [`Moment::BeginOf`](crate::Moment::BeginOf) that id for each other
-    /// member. `new` is the empty machine with which the replica will be started.
+    /// Restoring the first member creates a timeline, whose id is returned. For each other member,
+    /// replay [`Moment::BeginOf`](crate::Moment::BeginOf) with that id. `new` is the empty state
+    /// machine with which the replica will be started.
     ///
     /// # Errors
-    /// Those of [`branch`](Self::branch), and if the directory exists or can't be made.
+    /// Returns an error if the directory already exists or cannot be created, and in the same cases
+    /// as [`branch`](Self::branch).
     pub fn restore(
         &self,
         dir: impl AsRef<Path>,
         member: Restoration,
         new: &M,
     ) -> Result<HistoryId> {
-        // No history is opened for a directory that can't be made.
+        // Check these first, so that no timeline is created for a restore that cannot succeed.
         let (dir, replica) = (dir.as_ref().to_path_buf(), member.replica());
         if dir.exists() {
             return Err(RecoverError::Exists { dir }.into());
@@ -67,12 +71,20 @@ impl<M: RawStateMachine> Past<M> {
         Ok(id)
     }
 
-    /// Does only the first half of [`restore`](Self::restore): it opens the new group's history, or finds it. This is for a program that makes
-    /// the directory itself. The machine has `revision`, and the new revisions begin `headroom` above all that the archive has.
+    /// Creates or finds the timeline of the new cluster, without creating a data directory. This is
+    /// the first half of [`restore`](Self::restore), for applications that create the directory
+    /// themselves.
+    ///
+    /// `revision` is the state machine's current revision. The new timeline's revisions start
+    /// `headroom` above all revisions in the archive.
     ///
     /// # Errors
-    /// If the store fails. If another member has opened a history for this group already, and this is not its beginning. If this is the
-    /// beginning of a history for other members.
+    /// Returns an error in these cases:
+    ///
+    /// - A request to the store fails.
+    /// - Another member has already created a timeline for this cluster, and this state is not its
+    ///   starting point.
+    /// - This state is the starting point of a timeline for different members.
     pub fn branch(&self, member: &Restoration, revision: u64, headroom: u64) -> Result<Branch> {
         let members = member.members_hash();
         match &self.begun {

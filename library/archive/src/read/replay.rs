@@ -1,4 +1,5 @@
-//! Loads a snapshot, and applies the segments after it up to a moment. A missing entry is an error: nothing is ever bridged.
+//! Loads a snapshot, and applies the segments after it up to a recovery target. A missing entry is
+//! an error, and is never skipped.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,30 +17,34 @@ use crate::names::{HistoryId, SegmentName};
 use crate::segment::{End, Segment};
 use crate::time::moment;
 
-/// The segments that are fetched at once.
+/// The number of segments that are fetched concurrently.
 const FETCHED_MAX: usize = 32;
-/// An entry may be committed long after its time, and so stand in a later segment. A replay looks so many nanoseconds ahead for such entries.
+/// How far a replay looks past its target time, in nanoseconds. An entry may be committed long
+/// after its timestamp, and then appears in a later segment.
 const UNCOMMITTED_MAX: u64 = 10_000_000_000;
 
-/// The place at which a replay ends.
+/// The point at which a replay ends.
 enum Goal<M> {
     /// The end of the chain.
     End,
     Time(u64),
-    /// The first entry that raises the revision above this one, or else the end of the chain.
+    /// The first entry that increases the revision beyond this one, or else the end of the chain.
     Revision(u64, fn(&M) -> u64),
     Index(u64),
 }
 
 impl Archive {
-    /// Brings a new, empty machine to a moment. This reads and checks all that the moment needs, and changes nothing in the archive.
+    /// Replays a new, empty state machine up to a recovery target. This reads and verifies all
+    /// required objects, and does not modify the archive.
     ///
-    /// `new` creates the machine. It is called again, after the previous machine was dropped, to
-    /// fall back to an older snapshot if one is corrupted, and for a [revision](Moment::Revision).
+    /// `new` creates the state machine. It is called again, after the previous one has been
+    /// dropped, to fall back from a corrupt snapshot to an older one, and for a
+    /// [revision](Moment::Revision) target.
     ///
     /// # Errors
-    /// If the archive doesn't have the moment, or it is ambiguous. If the store fails, has another key, or has damaged an object. And
-    /// those of the machine and of `new`.
+    /// Returns an error if the target is not in the archive or is ambiguous, if a request to the
+    /// store fails, if the key is wrong, or if an object is corrupt. Errors from the state machine
+    /// and from `new` are also returned.
     pub fn replay<M: RawStateMachine>(
         &self,
         mut new: impl FnMut() -> io::Result<M>,
@@ -67,14 +72,16 @@ impl Archive {
         };
         let (mut replay, mut snapshot, until) = pass(&goal)?;
         if let Goal::Revision(wanted, read) = goal {
-            // Entries that don't raise the revision, such as a change of permissions, belong to it.
+            // A revision includes the later entries that do not increase it, such as permission
+            // changes.
             if goal.is_met_by(&replay) {
                 let last = Goal::Index(replay.position().index.saturating_sub(1));
                 drop(replay);
                 (replay, snapshot, _) = pass(&last)?;
             }
             if read(replay.machine()) != wanted {
-                let why = "one entry has raised the revision past it, or it is not archived yet";
+                let why = "a single entry increased the revision past it, or it has not been \
+                     archived yet";
                 return Err(ArchiveError::NoSuchMoment(why.into()));
             }
         }
@@ -153,12 +160,13 @@ fn gap(history: &Candidate, missing: SegmentName) -> ArchiveError {
 }
 
 impl<M: RawStateMachine> Goal<M> {
-    /// Returns whether the goal is reached if the chain, which has this end, lacks a segment.
+    /// Returns whether the goal is reached because the missing segment lies beyond the end of the
+    /// chain.
     fn ends_before(&self, missing: SegmentName, end: &End) -> bool {
         matches!(self, Self::End | Self::Revision(..)) && end.name.number < missing.number
     }
 
-    /// Returns the error for a chain that breaks off at the cluster time `until`.
+    /// Returns the error for a chain that is broken at the cluster time `until`.
     fn interrupted_by(
         &self,
         cause: ArchiveError,
@@ -202,12 +210,13 @@ impl<M: RawStateMachine> Goal<M> {
     }
 }
 
-/// The segments of a history in their order, up to the first gap.
+/// The segments of a timeline in order, up to the first gap.
 struct Segments<'a> {
     bucket: &'a Bucket,
     history: HistoryId,
     expected: SegmentName,
-    /// The hours that are not listed yet, the segments that are not fetched yet, and those that are not read yet.
+    /// The hours that have not been listed yet. The next two queues hold the segments that have not
+    /// been fetched or consumed yet.
     hours: VecDeque<String>,
     listed: VecDeque<SegmentName>,
     fetched: VecDeque<Result<Segment>>,

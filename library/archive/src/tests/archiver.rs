@@ -21,7 +21,8 @@ fn leader_and_follower() -> [Replica<List>; 2] {
     replicas
 }
 
-/// Waits for a condition that needs `leader` to lead. An overloaded host may cause elections.
+/// Waits for a condition that requires `leader` to be the leader, and restores its leadership if an
+/// overloaded host causes an election.
 fn while_leading(
     leader: &Replica<List>,
     other: &Replica<List>,
@@ -40,7 +41,7 @@ fn rejected_uploads_are_retried_with_backoff() {
     let member = Member::alone(&archive);
     store.fail(Fault::Full);
     member.write("rejected");
-    let rejected = || store.rejected.lock().expect("not poisoned").clone();
+    let rejected = || store.rejected.lock().expect("lock should not be poisoned").clone();
     until("seven attempts", || rejected().len() >= 7);
     let times = rejected();
     assert!(times[6] - times[5] >= QUICK.max_lag * 16);
@@ -67,7 +68,8 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
     let [leader, follower] = leader_and_follower();
     let follower = Member::of(follower, &archive, QUICK);
     let start = |archive: &Archive| archive.write(&leader, QUICK).expect("start");
-    // The leader starts without an archive, then gets the right one, and then another one.
+    // The leader starts without an archive, and then alternates between the right one and a
+    // different one.
     for (target, is_behind) in [
         (None, true),
         (Some(&archive), false),
@@ -96,7 +98,7 @@ fn stop_retries_until_the_store_recovers() {
         let stopping = scope.spawn(|| member.stop());
         // The flush and the first attempt to drain account for fewer rejections.
         until("several attempts", || {
-            stopping.is_finished() || store.rejected.lock().expect("not poisoned").len() > 5
+            stopping.is_finished() || store.rejected.lock().expect("lock should not be poisoned").len() > 5
         });
         store.fail(Fault::None);
     });
@@ -113,7 +115,7 @@ fn former_leader_archives_its_last_write_when_it_stops() {
     });
     old.write("last");
     let all = old.list();
-    while_leading(&successor, &old.replica, "the handoff", || {
+    while_leading(&successor, &old.replica, "the leadership transfer", || {
         !old.archiver.status().is_writer
     });
     successor.stop().wait().expect("stop");

@@ -1,4 +1,4 @@
-//! A replay never guesses which history is meant, and never overlooks one.
+//! Timeline selection. A replay never guesses which timeline is intended, and never overlooks one.
 
 use little_raft_tools::restore::Restoration;
 use object_store::ObjectStoreExt;
@@ -11,7 +11,7 @@ fn ids(archive: &Archive) -> Vec<HistoryId> {
     Vec::from_iter(archive.contents().unwrap().0.iter().map(|overview| overview.id))
 }
 
-/// Returns the histories that a replay asks the user to choose from.
+/// Returns the timelines that a replay reports as ambiguous.
 fn choices(archive: &Archive, moment: Moment<List>) -> Vec<HistoryId> {
     match replay(archive, moment) {
         Err(ArchiveError::Ambiguous(listed)) => listed.0.iter().map(|overview| overview.id).collect(),

@@ -1,18 +1,19 @@
-//! A store that fails costs no write, and what it has lost is never bridged.
+//! Store failures never block writes, and a replay never skips over lost objects.
 
 use object_store::ObjectStoreExt;
 
 use super::store::Fault;
 use super::*;
 
-/// The group writes while the store fails. The status tells of it, and afterwards the archive has all.
+/// Writes to the cluster during a store fault. Checks that the status reports the fault, and that
+/// the archive catches up afterward.
 fn goes_on_after(fault: Fault, error: Option<&str>) {
     let (store, archive) = archive();
     let member = Member::alone(&archive);
     let before = member.archive("before");
     store.fail(fault);
     let during = member.write("during");
-    until("the status to tell", || {
+    until("the status to report the fault", || {
         member.write("more");
         let status = member.archiver.status();
         let says = |error| status.error.as_ref().is_some_and(|message| message.contains(error));
@@ -20,15 +21,15 @@ fn goes_on_after(fault: Fault, error: Option<&str>) {
     });
     store.fail(Fault::None);
     let all = member.list();
-    until("it to go on", || {
+    until("the archive to catch up", || {
         replay(&archive, Moment::Newest).is_ok_and(|list| list == all)
     });
-    until("the status to tell", || {
+    until("the status to recover", || {
         member.archiver.status().behind_since.is_none()
     });
-    assert_eq!(spans(&archive).concat().len(), 1, "there is no gap");
+    assert_eq!(spans(&archive).concat().len(), 1, "there should be no gap");
     assert_eq!(
-        replay(&archive, Moment::At(during)).expect("it is there"),
+        replay(&archive, Moment::At(during)).expect("replay should succeed"),
         all.at(during)
     );
 }
@@ -52,7 +53,7 @@ fn a_full_store_costs_no_write() {
 fn wrong_credentials_cost_no_write() {
     goes_on_after(
         Fault::WrongCredentials,
-        Some("are the credentials set, and right?"),
+        Some("check that the credentials are set and valid"),
     );
 }
 
@@ -88,7 +89,7 @@ fn a_store_without_conditional_writes_is_refused() {
     let member = Member::start(alone().storage(MemoryStorage::new()), &archive, QUICK);
     let error = || member.archiver.status().error.unwrap_or_default();
     until("the error", || {
-        error().contains("has no conditional writes")
+        error().contains("does not support conditional writes")
     });
     assert!(segments(&archive).is_empty());
 }
@@ -111,7 +112,7 @@ fn a_store_that_is_offline_for_long_keeps_no_log_and_its_gap_is_told() {
     let member = Member::alone(&archive);
     let before = member.archive("before");
     store.fail(Fault::Offline);
-    until("it to fail", || member.archiver.status().error.is_some());
+    until("the upload to fail", || member.archiver.status().error.is_some());
     let lost = member.write("lost");
     cut_log(&member.replica);
     store.fail(Fault::None);
@@ -126,7 +127,7 @@ fn a_store_that_is_offline_for_long_keeps_no_log_and_its_gap_is_told() {
     assert!(
         archive
             .contents()
-            .expect("it is listed")
+            .expect("listing should succeed")
             .to_string()
             .contains("GAP")
     );
@@ -141,7 +142,7 @@ fn a_store_that_is_offline_for_long_keeps_no_log_and_its_gap_is_told() {
     }
     for time in [before, *one.moments.end(), *other.moments.start(), after] {
         assert_eq!(
-            replay(&archive, Moment::At(time)).expect("it is there"),
+            replay(&archive, Moment::At(time)).expect("replay should succeed"),
             all.at(time)
         );
     }
@@ -149,24 +150,24 @@ fn a_store_that_is_offline_for_long_keeps_no_log_and_its_gap_is_told() {
 
 #[test]
 fn a_bucket_that_disappears_costs_no_write_and_is_filled_again() {
-    // Some stores make a missing bucket anew, and so no write fails.
+    // Some stores recreate a missing bucket, so that no write fails.
     for fault in [Fault::NoBucket, Fault::None] {
         let (store, archive) = archive();
         let member = Member::alone(&archive);
         member.archive("before");
-        let objects = archive.bucket.list("").expect("it is listed");
+        let objects = archive.bucket.list("").expect("listing should succeed");
         store.fail(fault);
         archive
             .bucket
             .delete(objects.into_iter().map(|object| object.location.into()))
-            .expect("they go");
-        until("the status to tell", || {
+            .expect("delete should succeed");
+        until("the status to report the fault", || {
             member.write("during");
             fault == Fault::None || member.archiver.status().behind_since.is_some()
         });
         store.fail(Fault::None);
         let all = member.list();
-        until("it to go on", || {
+        until("the archive to catch up", || {
             replay(&archive, Moment::Newest).is_ok_and(|list| list == all)
         });
     }
@@ -183,12 +184,12 @@ fn a_lost_segment_is_a_gap() {
     archive
         .bucket
         .delete([segments(&archive).remove(count)])
-        .expect("it goes");
+        .expect("delete should succeed");
 
-    assert!(archive.contents().expect("it is listed").0[0].ends_with_gap);
+    assert!(archive.contents().expect("listing should succeed").0[0].ends_with_gap);
     assert_eq!(
         replay(&archive, Moment::At(before))
-            .expect("it is there")
+            .expect("replay should succeed")
             .revision(),
         1
     );
@@ -222,10 +223,10 @@ fn a_damaged_last_segment_is_told_and_stops_neither_restores_nor_the_next_writer
     archive
         .bucket
         .wait(damage)
-        .expect("it runs")
-        .expect("it is written");
+        .expect("task should run")
+        .expect("put should succeed");
 
-    assert!(archive.contents().expect("it is listed").0[0].ends_with_gap);
+    assert!(archive.contents().expect("listing should succeed").0[0].ends_with_gap);
     let refused = replay(&archive, Moment::Newest);
     assert!(
         matches!(refused, Err(ArchiveError::Damaged { .. })),
@@ -234,17 +235,17 @@ fn a_damaged_last_segment_is_told_and_stops_neither_restores_nor_the_next_writer
     let end = *spans(&archive)[0][0].moments.end();
     assert_eq!(
         replay(&archive, Moment::At(end))
-            .expect("it is there")
+            .expect("replay should succeed")
             .revision(),
         1
     );
     Member::of(replica, &archive, QUICK)
         .flushed()
         .archive("after");
-    let continued = archive.contents().expect("it is listed").0[1].id;
+    let continued = archive.contents().expect("listing should succeed").0[1].id;
     assert_eq!(
         replay(&archive.in_history(continued), Moment::Newest)
-            .expect("it is there")
+            .expect("replay should succeed")
             .revision(),
         2
     );

@@ -1,4 +1,4 @@
-//! The histories of two groups never mix.
+//! The timelines of different clusters never mix.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,7 @@ use crate::HistoryId;
 fn histories(archive: &Archive) -> Vec<HistoryId> {
     archive
         .contents()
-        .expect("it is listed")
+        .expect("listing should succeed")
         .0
         .iter()
         .map(|overview| overview.id)
@@ -19,12 +19,12 @@ fn histories(archive: &Archive) -> Vec<HistoryId> {
 }
 
 fn newest_of(archive: &Archive, history: HistoryId) -> List {
-    replay(&archive.clone().in_history(history), Moment::Newest).expect("it is there")
+    replay(&archive.clone().in_history(history), Moment::Newest).expect("replay should succeed")
 }
 
 #[test]
 fn one_moment_is_restored_twice_and_all_three_groups_archive_on() {
-    let ((_, archive), dir) = (archive(), tempfile::tempdir().expect("it is made"));
+    let ((_, archive), dir) = (archive(), tempfile::tempdir().expect("temp dir should be writable"));
     let old = Member::alone(&archive);
     let good = old.archive("good");
     old.archive("a mistake");
@@ -34,14 +34,14 @@ fn one_moment_is_restored_twice_and_all_three_groups_archive_on() {
             dir.path().join(name),
             archive.replay(|| Ok(List::default()), Moment::At(good)),
         );
-        let restored = past.expect("it is there").restore(
+        let restored = past.expect("replay should succeed").restore(
             &dir,
             Restoration::new(1, [(1, "")], ""),
             &List::default(),
         );
         let member = Member::start(alone().data_dir(dir), &archive, QUICK).flushed();
         assert_eq!(
-            restored.expect("it is made").0,
+            restored.expect("restore should succeed").0,
             member.replica.status().cluster_id
         );
         member.archive(name);
@@ -66,7 +66,7 @@ fn one_moment_is_restored_twice_and_all_three_groups_archive_on() {
 
 #[test]
 fn the_other_members_are_restored_by_the_history_of_the_first() {
-    let ((_, archive), dir) = (archive(), tempfile::tempdir().expect("it is made"));
+    let ((_, archive), dir) = (archive(), tempfile::tempdir().expect("temp dir should be writable"));
     let old = Member::alone(&archive);
     let good = old.archive("good");
     old.archive("a mistake");
@@ -76,9 +76,9 @@ fn the_other_members_are_restored_by_the_history_of_the_first() {
         let past = archive.replay(|| Ok(List::default()), moment)?;
         past.restore(dir.path().join(id.to_string()), member, &List::default())
     };
-    restore(1, "", Moment::Newest).expect("the wrong moment is restored first");
-    std::fs::remove_dir_all(dir.path().join("1")).expect("it was made");
-    let history = restore(1, "", Moment::At(good)).expect("it is made");
+    restore(1, "", Moment::Newest).expect("restore should succeed");
+    std::fs::remove_dir_all(dir.path().join("1")).expect("directory should exist");
+    let history = restore(1, "", Moment::At(good)).expect("restore should succeed");
     assert!(
         matches!(restore(2, "", Moment::At(good)), Err(ArchiveError::Opened(id, _)) if id == history)
     );
@@ -87,7 +87,7 @@ fn the_other_members_are_restored_by_the_history_of_the_first() {
         Err(ArchiveError::OtherMembers(_))
     ));
     assert_eq!(
-        restore(2, "", Moment::BeginOf(history)).expect("it is made"),
+        restore(2, "", Moment::BeginOf(history)).expect("restore should succeed"),
         history
     );
 
@@ -118,7 +118,7 @@ fn revisions_go_on_above_those_of_all_histories_also_if_they_are_opened_at_once(
     }
     let mut revisions = std::thread::scope(|scope| {
         let opening = [(); 8].map(|()| scope.spawn(|| archive.open_history(1, 100)));
-        opening.map(|thread| thread.join().expect("it ends").expect("it is opened").revision)
+        opening.map(|thread| thread.join().expect("thread should not panic").expect("timeline should be created").revision)
     });
     revisions.sort();
     assert_eq!(revisions, [103, 203, 303, 403, 503, 603, 703, 803]);
@@ -135,12 +135,12 @@ fn a_wiped_group_with_the_same_cluster_id_opens_a_history_of_its_own() {
         old.replica.status().last,
     );
     old.stop();
-    // Its log can't show that it is another group.
+    // Its log is compacted, so it cannot show that this is a different cluster.
     let new = alone()
         .storage(MemoryStorage::new())
         .start(List::default)
-        .expect("it starts");
-    until("it to be ahead", || {
+        .expect("replica should start");
+    until("the new cluster to overtake the old one", || {
         new.propose("new".into()).wait().is_ok() && new.status().applied > last
     });
     cut_log(&new);
@@ -156,7 +156,7 @@ fn a_wiped_group_with_the_same_cluster_id_opens_a_history_of_its_own() {
 
 #[test]
 fn two_copies_of_a_group_that_write_at_once_never_mix() {
-    let ((store, archive), dir) = (archive(), tempfile::tempdir().expect("it is made"));
+    let ((store, archive), dir) = (archive(), tempfile::tempdir().expect("temp dir should be writable"));
     let dirs = ["one", "other"].map(|name| dir.path().join(name));
     let start = |dir: &Path| Member::start(alone().data_dir(dir), &archive, QUICK);
     let original = start(&dirs[0]).flushed();
@@ -167,11 +167,11 @@ fn two_copies_of_a_group_that_write_at_once_never_mix() {
             .arg("-a")
             .args(&dirs)
             .status()
-            .expect("it runs")
+            .expect("cp should run")
             .success()
     );
 
-    // Both find the end of the history in their logs, and then want to write the same segment.
+    // Both find the end of the timeline in their logs, and then try to write the same segment.
     store.fail(store::Fault::Slow);
     let copies = dirs.each_ref().map(|copy_dir| start(copy_dir));
     until("both to take over", || {

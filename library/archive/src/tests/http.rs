@@ -17,7 +17,7 @@ const TIMEOUTS: Timeouts = Timeouts {
     idle: Duration::from_secs(1),
     retry: TIMEOUT,
 };
-/// A slow transfer has this many steps. Together they take twice the idle timeout.
+/// The number of steps in a slow transfer. Together they take twice the idle timeout.
 const STEPS: usize = 100;
 const STEP: Duration = Duration::from_millis(20);
 
@@ -74,7 +74,7 @@ fn send_object(connection: &mut Connection) -> io::Result<()> {
 fn transient_failures_are_retried() {
     let bucket = bucket(serve(|number, connection| match number {
         0 => send_head(connection, 503, 0),
-        // The connection is closed before the response, and then within the response.
+        // The connection is closed before the response, and then in the middle of it.
         1 => Ok(()),
         2 => send_head(connection, 200, 1),
         // The server hangs until the client disconnects.
@@ -147,7 +147,7 @@ fn upload_slowly<const BYTES: usize, const STEP_BYTES: usize>() {
 
 #[test]
 fn slow_upload_outlasts_the_idle_timeout() {
-    // The payload exceeds what the slow steps and the socket buffers take together.
+    // The payload exceeds what the slow steps and the socket buffers can absorb together.
     upload_slowly::<{ 48 << 20 }, { 256 << 10 }>();
 }
 

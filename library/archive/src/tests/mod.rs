@@ -1,4 +1,4 @@
-//! Groups in memory with an archive in memory.
+//! Tests with in-memory clusters and an in-memory archive.
 
 mod archiver;
 mod choice;
@@ -42,7 +42,7 @@ const SETTING: &str = "setting";
 /// A command that raises the revision by two.
 const DOUBLE: &str = "double";
 
-/// All commands, each with its time.
+/// A state machine that stores every command with its time.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct List(Vec<(u64, Bytes)>);
 
@@ -89,7 +89,7 @@ struct Member {
     archiver: Archiver<List>,
 }
 
-/// Describes a group of one, without saying where its data is.
+/// Returns a builder for a single-replica cluster, without a storage.
 fn alone() -> Builder<List> {
     let builder = Replica::builder(1)
         .members([(1, "")])
@@ -98,26 +98,26 @@ fn alone() -> Builder<List> {
 }
 
 impl Member {
-    /// Starts a group of one, and returns once its archive has begun.
+    /// Starts a single-replica cluster, and waits until its archive is restorable.
     fn alone(archive: &Archive) -> Self {
         Self::start(alone().storage(MemoryStorage::new()), archive, QUICK).flushed()
     }
 
     fn start(builder: Builder<List>, archive: &Archive, settings: Settings) -> Self {
-        let replica = builder.start(List::default).expect("it starts");
+        let replica = builder.start(List::default).expect("replica should start");
         Self::of(replica, archive, settings)
     }
 
     fn of(replica: Replica<List>, archive: &Archive, settings: Settings) -> Self {
         let archiver = archive.write_with_revisions(&replica, settings, List::revision);
-        let archiver = archiver.expect("it starts");
+        let archiver = archiver.expect("archiver should start");
         Self { replica, archiver }
     }
 
-    /// Returns the time of the command.
+    /// Writes a command, and returns its time.
     fn write(&self, command: &str) -> SystemTime {
         let proposed = self.replica.propose(command.to_owned().into());
-        moment(proposed.wait().expect("no store holds a write up"))
+        moment(proposed.wait().expect("the store should not block writes"))
     }
 
     /// Writes a command, and returns its time once it is archived.
@@ -137,18 +137,18 @@ impl Member {
     }
 
     fn list(&self) -> List {
-        self.replica.read(List::clone).wait().expect("it is read")
+        self.replica.read(List::clone).wait().expect("read should succeed")
     }
 
     fn stop(self) {
         self.archiver.stop();
-        self.replica.stop().wait().expect("it stops");
+        self.replica.stop().wait().expect("replica should stop cleanly");
     }
 }
 
 fn archive() -> (Arc<FaultyStore>, Archive) {
     let store = Arc::new(FaultyStore::default());
-    (store.clone(), Archive::in_store(store).expect("it opens"))
+    (store.clone(), Archive::in_store(store).expect("archive should open"))
 }
 
 fn replay(archive: &Archive, moment: Moment<List>) -> Result<List, ArchiveError> {
@@ -158,28 +158,28 @@ fn replay(archive: &Archive, moment: Moment<List>) -> Result<List, ArchiveError>
         .clone())
 }
 
-/// Returns the spans of each history.
+/// Returns the restorable ranges of each timeline.
 fn spans(archive: &Archive) -> Vec<Vec<Span>> {
-    let histories = archive.contents().expect("it is listed").0;
+    let histories = archive.contents().expect("listing should succeed").0;
     histories.into_iter().map(|overview| overview.spans).collect()
 }
 
 /// Returns the names of the segments, oldest first.
 fn segments(archive: &Archive) -> Vec<String> {
-    let objects = archive.bucket.list("").expect("it is listed");
+    let objects = archive.bucket.list("").expect("listing should succeed");
     let names = objects.into_iter().map(|object| String::from(object.location));
     names.filter(|name| name.contains("/log/2")).collect()
 }
 
-/// Lets a replica with a short log forget all entries that it has now.
+/// Compacts all current entries out of a replica's log.
 fn cut_log(replica: &Replica<List>) {
     let last = replica.status().applied + 1;
-    until("the log to be cut", || {
+    until("the log to be compacted", || {
         replica
             .propose("filler".into())
             .wait()
-            .expect("it is applied");
-        replica.take_snapshot().wait().expect("it is taken");
+            .expect("proposal should succeed");
+        replica.take_snapshot().wait().expect("snapshot should succeed");
         replica.export_entries(last, 0).wait().is_err()
     });
 }
@@ -188,7 +188,7 @@ fn cut_log(replica: &Replica<List>) {
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < TIMEOUT, "waited in vain for {what}");
+        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -1,4 +1,4 @@
-//! Each moment comes back as it was.
+//! Point-in-time recovery reproduces each past state exactly.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -43,7 +43,7 @@ fn each_moment_and_each_revision_comes_back_also_across_leaders_and_snapshots() 
             leader().is_some_and(|member| member.replica.transfer_leadership(None).wait().is_ok())
         });
         times.push(three[1].write("while the next writer takes over"));
-        let snapshots = || archive.contents().expect("it is listed").0[0].snapshots;
+        let snapshots = || archive.contents().expect("listing should succeed").0[0].snapshots;
         until("a snapshot", || snapshots() > round + 1);
     }
     flush();
@@ -52,19 +52,19 @@ fn each_moment_and_each_revision_comes_back_also_across_leaders_and_snapshots() 
     assert_eq!(
         spans(&archive).concat().len(),
         1,
-        "one history, without a gap"
+        "expected one timeline without a gap"
     );
-    assert_eq!(replay(&archive, Moment::Newest).expect("it is there"), all);
+    assert_eq!(replay(&archive, Moment::Newest).expect("replay should succeed"), all);
     for (count, time) in times.into_iter().enumerate() {
         for time in [time - Duration::from_nanos(1), time] {
             assert_eq!(
-                replay(&archive, Moment::At(time)).expect("it is there"),
+                replay(&archive, Moment::At(time)).expect("replay should succeed"),
                 all.at(time)
             );
         }
         let revision = Moment::Revision(count as u64, List::revision);
         assert_eq!(
-            replay(&archive, revision).expect("it is there").0,
+            replay(&archive, revision).expect("replay should succeed").0,
             all.0[..count]
         );
     }
@@ -75,18 +75,18 @@ fn a_moment_that_the_archive_lacks_is_refused() {
     let (_, archive) = archive();
     let refusal = |moment| {
         replay(&archive, moment)
-            .expect_err("it is refused")
+            .expect_err("replay should fail")
             .to_string()
     };
     assert!(refusal(Moment::Newest).starts_with("nothing is archived"));
     let member = Member::alone(&archive);
     let (now, hour) = (member.archive("one"), Duration::from_secs(3_600));
-    assert!(refusal(Moment::At(now - hour)).contains("is before its first one"));
-    assert!(refusal(Moment::At(now + hour)).contains("is after its newest one"));
+    assert!(refusal(Moment::At(now - hour)).contains("is before the oldest restorable time"));
+    assert!(refusal(Moment::At(now + hour)).contains("is after the newest restorable time"));
     member.write(DOUBLE);
     member.flush();
     assert!(refusal(Moment::Revision(2, List::revision)).contains("past it"));
-    assert!(refusal(Moment::Revision(4, List::revision)).contains("no history has this revision"));
+    assert!(refusal(Moment::Revision(4, List::revision)).contains("no timeline contains this revision"));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn the_archive_follows_by_itself_and_says_that_an_idle_group_did_nothing() {
     let member = Member::alone(&archive);
     member.write("one");
     let later = moment(cluster_time(&member.replica)) + QUICK.max_lag * 10;
-    until("the later moment", || {
+    until("the later time to be restorable", || {
         replay(&archive, Moment::At(later)).is_ok_and(|list| list.revision() == 1)
     });
 }
@@ -117,14 +117,15 @@ fn revision_includes_later_commands_that_do_not_raise_it() {
 #[test]
 fn idle_cluster_can_be_restored_to_the_present() {
     let (_, mut archive) = archive();
-    // The reader waits until twice the idle interval has passed, which a loaded host needs.
+    // The reader waits for twice the idle interval, so a long one leaves enough time on a loaded
+    // host.
     let settings = Settings {
         max_lag: Duration::from_secs(20),
         ..QUICK
     };
     let member = Member::start(alone().storage(MemoryStorage::new()), &archive, settings).flushed();
     member.archive("one");
-    // A reader looks at the wall clock before each attempt.
+    // A reader reads the wall clock before each attempt.
     static ATTEMPTS: AtomicUsize = AtomicUsize::new(0);
     archive.wall = || {
         ATTEMPTS.fetch_add(1, Ordering::SeqCst);
@@ -165,7 +166,7 @@ fn the_last_writes_are_archived_at_a_stop() {
     member.stop();
     assert_eq!(
         replay(&archive, Moment::Newest)
-            .expect("it is there")
+            .expect("replay should succeed")
             .revision(),
         1
     );
@@ -173,20 +174,20 @@ fn the_last_writes_are_archived_at_a_stop() {
 
 #[test]
 fn an_encrypted_directory_shows_days_and_no_data() {
-    let dir = tempfile::tempdir().expect("it is made");
-    let plain = Archive::open(&dir.path().join("archive").to_string_lossy()).expect("it opens");
+    let dir = tempfile::tempdir().expect("temp dir should be writable");
+    let plain = Archive::open(&dir.path().join("archive").to_string_lossy()).expect("archive should open");
     let archive = plain
         .clone()
-        .with_key(Key::new(&[7; 32]).expect("it is long enough"));
+        .with_key(Key::new(&[7; 32]).expect("key should be long enough"));
     let member = Member::alone(&archive);
     let day = crate::time::Utc(member.archive("a secret")).to_string()[..10].to_owned();
     member.stop();
     assert!(segments(&archive).iter().any(|name| name.contains(&day)));
-    for object in archive.bucket.list("").expect("it is listed") {
+    for object in archive.bucket.list("").expect("listing should succeed") {
         let bytes = std::fs::read(dir.path().join("archive").join(object.location.as_ref()));
         assert!(
             !bytes
-                .expect("it is a file")
+                .expect("object should be readable")
                 .windows(6)
                 .any(|window| window == b"secret")
         );
@@ -196,7 +197,7 @@ fn an_encrypted_directory_shows_days_and_no_data() {
         Err(ArchiveError::OtherKey(_))
     ));
     assert_eq!(
-        replay(&archive, Moment::Newest).expect("it is there").0[0].1,
+        replay(&archive, Moment::Newest).expect("replay should succeed").0[0].1,
         "a secret"
     );
 }

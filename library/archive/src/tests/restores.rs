@@ -1,4 +1,4 @@
-//! Restores from a store that fails, is read-only, or has corrupted objects.
+//! Restores from a store that fails, is read-only or has corrupt objects.
 
 use little_raft_tools::restore::Restoration;
 use object_store::ObjectStoreExt;
@@ -53,7 +53,7 @@ fn object_that_was_not_read_is_not_advised_for_removal() {
     let (store, archive) = archive();
     Member::alone(&archive).stop();
     store.fail(Fault::NotFound);
-    let error = archive.contents().expect_err("not found").to_string();
+    let error = archive.contents().expect_err("listing should fail").to_string();
     assert!(!error.contains("remove"), "{error}");
 }
 
@@ -77,7 +77,7 @@ fn read_only_restore_gives_equal_states_the_same_cluster() {
     let (early, late) = (old.archive("early"), old.archive("late"));
     let branch = |id: u64, time| {
         let archive = archive.clone().read_only();
-        archive.check_writable().expect("no write");
+        archive.check_writable().expect("a read-only archive should skip the check");
         let past = archive.replay(|| Ok(List::default()), Moment::At(time));
         let member = Restoration::new(id, [(1, "1"), (2, "2")], "");
         past.expect("replay")

@@ -1,4 +1,5 @@
-//! Old objects go by themselves, and never one that a kept moment needs.
+//! Expired objects are deleted automatically, but never one that is needed within the retention
+//! period.
 
 use super::*;
 
@@ -20,16 +21,16 @@ fn old_objects_go_and_each_kept_moment_stays() {
         archive
             .bucket
             .list(folder)
-            .expect("it is listed")
+            .expect("listing should succeed")
             .into_iter()
             .map(|object| object.location)
     };
-    let history = archive.contents().expect("it is listed").0[0].id;
+    let history = archive.contents().expect("listing should succeed").0[0].id;
     let first = member.archive("first");
     let old: Vec<_> = names(&history.to_string())
         .filter(|path| path.filename() != Some("begin"))
         .collect();
-    until("the old objects to go", || {
+    until("the old objects to be deleted", || {
         member.write("more");
         !names("").any(|path| old.contains(&path))
     });
@@ -43,9 +44,9 @@ fn old_objects_go_and_each_kept_moment_stays() {
     let newest = archive
         .bucket
         .snapshots(history)
-        .expect("it is listed")
+        .expect("listing should succeed")
         .pop();
-    let oldest = moment(newest.expect("there is one").time) - SHORT.retention;
+    let oldest = moment(newest.expect("a snapshot should exist").time) - SHORT.retention;
     let times = all
         .0
         .iter()
@@ -53,7 +54,7 @@ fn old_objects_go_and_each_kept_moment_stays() {
         .filter(|time| *time >= oldest);
     for time in times.chain([oldest]) {
         assert_eq!(
-            replay(&archive, Moment::At(time)).expect("it is kept"),
+            replay(&archive, Moment::At(time)).expect("retained time should be restorable"),
             all.at(time)
         );
     }
@@ -66,24 +67,24 @@ fn a_dead_history_goes_only_when_its_successor_is_as_old_as_its_retention() {
     let dead = start(&archive, Settings { retention, ..QUICK });
     let died = dead.archive("the only copy");
     dead.stop();
-    until("it to be old", || {
+    until("the timeline to expire", || {
         died.elapsed()
             .is_ok_and(|age| age > retention + QUICK.max_lag * 5)
     });
 
     let begun = Instant::now();
     let _successor = start(&archive, SHORT);
-    until("it to go", || replay(&archive, Moment::At(died)).is_err());
+    until("the timeline to be pruned", || replay(&archive, Moment::At(died)).is_err());
     assert!(begun.elapsed() >= retention, "{:?}", begun.elapsed());
-    let history = archive.contents().expect("it is listed").0[0]
+    let history = archive.contents().expect("listing should succeed").0[0]
         .id
         .to_string();
-    let objects = || archive.bucket.list(&history).expect("it is listed").len();
-    until("only its first and last segment to be left", || {
+    let objects = || archive.bucket.list(&history).expect("listing should succeed").len();
+    until("only the first and last segments to remain", || {
         objects() == 2
     });
     assert_eq!(
-        archive.open_history(0, 100).expect("it is opened").revision,
+        archive.open_history(0, 100).expect("timeline should be created").revision,
         101
     );
 }
@@ -98,7 +99,7 @@ fn a_shorter_retention_makes_room_in_a_full_store() {
             ..SHORT
         },
     );
-    let snapshots = || archive.contents().expect("it is listed").0[0].snapshots;
+    let snapshots = || archive.contents().expect("listing should succeed").0[0].snapshots;
     until("some snapshots", || snapshots() > 3);
     drop(archiver);
     store.fail(super::store::Fault::Full);
@@ -110,7 +111,7 @@ fn a_shorter_retention_makes_room_in_a_full_store() {
             ..QUICK
         },
     );
-    until("the old ones to go", || snapshots() <= 2);
+    until("the old snapshots to be deleted", || snapshots() <= 2);
 }
 
 #[test]

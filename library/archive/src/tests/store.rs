@@ -1,4 +1,4 @@
-//! A store in memory that fails when it is told to.
+//! An in-memory object store with fault injection.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,15 +16,15 @@ pub enum Fault {
     #[default]
     None,
     Offline,
-    /// Writes wait until the fault ends.
+    /// Writes block until the fault is cleared.
     Slow,
     Full,
     WrongCredentials,
     NoBucket,
-    /// Writes take effect, and their answers are lost.
+    /// Writes take effect, but their responses are lost.
     LostAnswers,
     Unconditional,
-    /// Each part of a snapshot takes long, and every third other write is refused.
+    /// Snapshot parts upload slowly, and one in three other writes fails.
     Unsteady,
     /// Reading a part of a snapshot fails.
     PartsUnavailable,
@@ -43,11 +43,11 @@ pub struct FaultyStore {
 
 impl FaultyStore {
     pub fn fail(&self, fault: Fault) {
-        *self.fault.lock().expect("nobody panics with it") = fault;
+        *self.fault.lock().expect("lock should not be poisoned") = fault;
     }
 
     fn fault(&self) -> Fault {
-        *self.fault.lock().expect("nobody panics with it")
+        *self.fault.lock().expect("lock should not be poisoned")
     }
 
     fn check(&self) -> Result<()> {
@@ -104,7 +104,7 @@ impl ObjectStore for FaultyStore {
         if self.fault() == Fault::Full {
             self.rejected
                 .lock()
-                .expect("not poisoned")
+                .expect("lock should not be poisoned")
                 .push(Instant::now());
             return Err(generic(io::ErrorKind::StorageFull));
         }

@@ -14,7 +14,8 @@ impl Backoff {
         Self { min, max, next }
     }
 
-    /// Half a second to 30 seconds with the default lag. A larger lag doesn't prolong it.
+    /// Returns the writer's backoff, which is 0.5 s to 30 s with the default `max_lag` or a larger
+    /// one.
     pub fn for_writer(max_lag: Duration) -> Self {
         let unit = max_lag.clamp(Duration::from_millis(10), Duration::from_secs(1));
         Self::new(unit / 2, unit * 30)

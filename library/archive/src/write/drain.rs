@@ -1,7 +1,8 @@
 //! Archives the remaining writes when a current or former leader stops.
 //!
-//! There may be no quorum, so this only continues a history whose last entry is in this replica's
-//! log. It never opens one. If several members drain at once, only one can create each segment.
+//! There may be no quorum, so draining only continues a timeline whose last entry is in this
+//! replica's log, and never creates one. If several members drain concurrently, only one can create
+//! each segment.
 
 use std::thread;
 use std::time::Duration;
@@ -12,11 +13,11 @@ use super::Job;
 use super::writer::Writer;
 use crate::error::Result;
 
-/// The longest pause between two attempts.
+/// The maximum delay between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl<M: RawStateMachine> Job<M> {
-    /// Retries until the applied entries are archived, or until the task is cancelled.
+    /// Retries until the applied entries are archived or the task is canceled.
     pub(super) fn drain(&self) {
         let applied = self.replica.status().applied;
         while !self.progress.has(0, applied)
@@ -32,7 +33,8 @@ impl<M: RawStateMachine> Job<M> {
     }
 
     fn try_drain(&self, applied: u64) -> Result<()> {
-        // Without such a history, another member has archived more, or a new snapshot is needed.
+        // If there is no such timeline, another member has archived more, or a new snapshot is
+        // needed.
         let Some((history, end)) = self.find_continuable()? else {
             return Ok(());
         };

@@ -1,4 +1,5 @@
-//! The leader writes the archive, on a thread of its own. No write of the group ever waits for it.
+//! The archiver. The leader writes the archive on a background thread, so cluster writes never wait
+//! for it.
 
 mod backoff;
 mod drain;
@@ -32,24 +33,26 @@ use crate::clock::Sample;
 use crate::error::{ArchiveError, Result};
 use crate::time::cluster_time;
 
-/// How long a stopping archiver waits for a quorum, which may have stopped already.
+/// How long a stopping archiver waits for a quorum, whose members may already have stopped.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-/// How much longer it waits for the store.
+/// How much longer a stopping archiver waits for the store.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
-/// The time between two looks at whether this replica leads, or whether a flush is done.
+/// The interval for polling leadership and the progress of a flush.
 const LOOK: Duration = Duration::from_millis(50);
-/// The longest time between two readings of the clocks. If they were ten seconds apart, the gradual
-/// correction of cluster time would look like a jump.
+/// The maximum interval between two clock readings. At ten seconds, the gradual correction of
+/// cluster time would look like a jump.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How an archive is written. Give all replicas the same.
+/// The settings of an archiver. Use the same values on all replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// How far the archive may be behind the group; default: one second. A busy group writes two objects in this time.
+    /// The maximum time by which the archive may lag behind the cluster. Defaults to 1 s. A busy
+    /// cluster writes two objects per interval.
     pub max_lag: Duration,
-    /// The time between two snapshots; default: one hour. A restore replays the entries of this time at most.
+    /// The interval between snapshots, which bounds the number of entries that a restore replays.
+    /// Defaults to 1 hour.
     pub snapshot_interval: Duration,
-    /// For how long a moment can be restored; default: 14 days.
+    /// How far back point-in-time recovery is possible. Defaults to 14 days.
     pub retention: Duration,
 }
 
@@ -63,7 +66,8 @@ impl Default for Settings {
     }
 }
 
-/// Writes the archive whenever its replica leads. Each replica of a group needs one. It ends when it is dropped.
+/// A background task that writes the archive whenever its replica is the leader. Each replica of a
+/// cluster needs one. It stops when it is dropped.
 pub struct Archiver<M: RawStateMachine> {
     replica: Replica<M>,
     progress: Arc<Progress>,
@@ -73,7 +77,7 @@ pub struct Archiver<M: RawStateMachine> {
     pub(crate) drain_timeout: Duration,
 }
 
-/// All that a writer works with.
+/// The state of the archiver's background thread.
 struct Job<M: RawStateMachine> {
     bucket: Bucket,
     replica: Replica<M>,
@@ -85,13 +89,16 @@ struct Job<M: RawStateMachine> {
 }
 
 impl Archive {
-    /// Begins to archive the group of this replica. A store that fails doesn't disturb the group: see [`Archiver::status`].
+    /// Starts archiving the cluster of `replica`. Store failures do not affect the cluster, and are
+    /// reported by [`Archiver::status`].
     ///
-    /// The archive catches up from the replica's log. If that has been cut meanwhile, it gets a gap, and goes on with a snapshot. So give a
-    /// durable machine a [longer log](little_raft::config::Options::retained_entries) than the usual one.
+    /// After a failure, the archive catches up from the replica's log. If the log has been
+    /// compacted in the meantime, the archive has a gap and resumes with a snapshot. For a durable
+    /// state machine, you should therefore [retain more
+    /// entries](little_raft::config::Options::retained_entries) than the default.
     ///
     /// # Errors
-    /// If no thread can be started.
+    /// Returns an error if a thread cannot be spawned.
     pub fn write<M: RawStateMachine>(
         &self,
         replica: &Replica<M>,
@@ -100,11 +107,15 @@ impl Archive {
         self.write_with_revisions(replica, settings, |_| 0)
     }
 
-    /// Does the same for a machine that counts its changes. `revision` returns that count, which never falls. Then a
-    /// [revision](crate::Moment::Revision) can be restored, and a restored group can go on above all revisions that the archive has.
+    /// Starts archiving like [`write`](Self::write), for a state machine that has a revision
+    /// counter.
+    ///
+    /// `revision` returns the counter, which must never decrease. This makes it possible to restore
+    /// a specific [revision](crate::Moment::Revision), and lets a restored cluster continue above
+    /// all revisions in the archive.
     ///
     /// # Errors
-    /// If no thread can be started.
+    /// Returns an error if a thread cannot be spawned.
     pub fn write_with_revisions<M: RawStateMachine>(
         &self,
         replica: &Replica<M>,
@@ -143,7 +154,7 @@ impl Archive {
 }
 
 impl<M: RawStateMachine> Archiver<M> {
-    /// Returns how the archive is doing, as far as this replica knows.
+    /// Returns the status of the archive, as observed by this replica.
     pub fn status(&self) -> Status {
         let Sample { cluster, wall } = Sample::read(|| cluster_time(&self.replica), self.wall);
         Status {
@@ -152,7 +163,8 @@ impl<M: RawStateMachine> Archiver<M> {
         }
     }
 
-    /// Waits until all that was acknowledged so far can be restored. Returns `false` after `timeout`, or if this replica doesn't lead.
+    /// Waits until all writes that have been acknowledged so far can be restored. Returns `false`
+    /// if `timeout` expires or this replica is not the leader.
     pub fn flush(&self, timeout: Duration) -> bool {
         let (now, begun) = (cluster_time(&self.replica), Instant::now());
         let applied = self.replica.status().applied;
@@ -168,8 +180,9 @@ impl<M: RawStateMachine> Archiver<M> {
         true
     }
 
-    /// Archives the remaining writes, and stops. Call it after the last write and before the
-    /// replica stops. It gives up with a warning if the store needs more than 17 seconds.
+    /// Archives the remaining writes, and stops the archiver. Call it after the last write and
+    /// before the replica stops. If the store takes more than 17 seconds, it logs a warning and
+    /// returns.
     pub fn stop(&self) {
         if self.stopping.is_cancelled() {
             return;
@@ -201,16 +214,16 @@ impl<M: RawStateMachine> Job<M> {
                 self.lead();
             }
         }
-        // A former leader can't rely on its successor, which may be stopping too.
+        // A former leader cannot rely on its successor, which may be stopping too.
         if has_led {
             self.drain();
         }
     }
 
-    /// Monitors the archive until this replica leads.
+    /// Monitors the archive until this replica becomes the leader.
     fn follow(&self) {
         self.progress.follows();
-        // It has its own thread, so that a slow request doesn't delay a new leader.
+        // The monitor has its own thread, so that a slow request does not delay a new leader.
         let _monitor = Monitor::start(self)
             .inspect_err(|error| tracing::warn!("cannot monitor the archive: {error}"));
         while self.is_running() && !leads(&self.replica) {
@@ -218,7 +231,7 @@ impl<M: RawStateMachine> Job<M> {
         }
     }
 
-    /// Writes the archive for as long as this replica leads.
+    /// Writes the archive for as long as this replica is the leader, retrying after errors.
     fn lead(&self) {
         let mut writer = None;
         let mut backoff = Backoff::for_writer(self.settings.max_lag);
@@ -227,12 +240,12 @@ impl<M: RawStateMachine> Job<M> {
             let wanted = self.progress.wanted();
             if let Err(error) = self.write(&mut writer, &mut backoff) {
                 self.progress.failed(&error);
-                // Each flush cuts the backoff short once.
+                // Each flush interrupts the backoff once.
                 self.sleep(backoff.advance(), || self.progress.wanted() != wanted);
             }
         }
-        // Without a successor, nobody else would archive the last writes. If this attempt fails,
-        // there are more when the archiver stops.
+        // Without a successor, no other replica would archive the last writes. If this attempt
+        // fails, it is retried when the archiver stops.
         let status = self.replica.status();
         if status.stopped.is_none()
             && (status.leader.is_none() || self.stopping.is_cancelled())
@@ -245,7 +258,8 @@ impl<M: RawStateMachine> Job<M> {
         }
     }
 
-    /// Writes for as long as this replica leads. After an error, the next attempt begins with what the store has.
+    /// Writes until leadership ends or an error occurs. Each call resumes from the state in the
+    /// store.
     fn write<'a>(
         &'a self,
         former: &mut Option<Writer<'a, M>>,
@@ -264,7 +278,7 @@ impl<M: RawStateMachine> Job<M> {
         Ok(())
     }
 
-    /// Sleeps until the step after the one that began at `begun`, and watches the clock meanwhile.
+    /// Sleeps until one interval after `begun`, and samples the clock in the meantime.
     fn await_next_step(&self, writer: &mut Writer<'_, M>, begun: Instant) -> Result<()> {
         loop {
             let rest = self.interval().saturating_sub(begun.elapsed());
@@ -290,7 +304,7 @@ impl<M: RawStateMachine> Job<M> {
         let barrier = self.replica.read(|_| ());
         let passed =
             (self.bucket).wait(self.stopping.clone().run_until_cancelled_owned(barrier))?;
-        Ok(passed.ok_or(ArchiveError::Interrupted("the archiver stops"))??)
+        Ok(passed.ok_or(ArchiveError::Interrupted("the archiver is stopping"))??)
     }
 
     fn is_running(&self) -> bool {
@@ -305,7 +319,8 @@ impl<M: RawStateMachine> Job<M> {
         self.settings.max_lag.saturating_mul(count)
     }
 
-    /// Half of the lag is for waiting, and half for the store.
+    /// Returns the interval between segments, which is half of `max_lag`. The other half is for the
+    /// upload.
     fn interval(&self) -> Duration {
         (self.settings.max_lag / 2).max(Duration::from_millis(5))
     }

@@ -1,7 +1,7 @@
-//! A follower checks that its applied entries reach the archive.
+//! Checks on a follower that its applied entries reach the archive.
 //!
-//! It reads the store instead of querying the leader, so it also detects a leader that has another
-//! URL, no URL, or the same path on another file system.
+//! The follower reads the store instead of querying the leader, so it also detects a leader that
+//! has a different URL, no URL, or the same path on another file system.
 
 use std::io;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use crate::segment::End;
 use crate::time::cluster_time;
 use crate::time::{Utc, moment};
 
-/// Even an idle follower reads the store this often, to detect expired credentials.
+/// The interval at which an idle follower reads the store, to detect expired credentials.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);
-/// The longest backoff between two searches for the cluster's history, in check intervals.
+/// The maximum backoff between two searches for the cluster's timeline, in check intervals.
 const SEARCH_BACKOFF_MAX: u32 = 12;
 
 pub(super) struct Monitor<M: RawStateMachine> {
@@ -33,7 +33,7 @@ pub(super) struct Monitor<M: RawStateMachine> {
     replica: Replica<M>,
     progress: Arc<Progress>,
     interval: Duration,
-    /// The cluster's history, and its last known segment.
+    /// The cluster's timeline and its last known segment.
     known: Option<(HistoryId, End)>,
     /// The time of the last search, the delay until the next one, and the error if it failed.
     searched: Option<(Instant, Duration, Option<String>)>,
@@ -81,14 +81,14 @@ impl<M: RawStateMachine> Monitor<M> {
             let since = since.unwrap_or(*first_missed.get_or_insert(time));
             if warned.is_none_or(|at| at.elapsed() >= REMINDER) {
                 let (url, since) = (&self.bucket.url, Utc(moment(since)));
-                tracing::warn!("the archive {url} may lack the writes since {since}: {reason}");
+                tracing::warn!("the archive {url} may be missing writes since {since}: {reason}");
                 warned = Some(Instant::now());
             }
             self.progress.observed(Some((since, reason)));
         }
     }
 
-    /// Sleeps for one interval. Returns `false` if the task is cancelled.
+    /// Sleeps for one interval. Returns `false` if the task is canceled.
     fn sleep(&self) -> bool {
         let begun = Instant::now();
         while begun.elapsed() < self.interval && !self.bucket.cancel.is_cancelled() {
@@ -97,10 +97,11 @@ impl<M: RawStateMachine> Monitor<M> {
         !self.bucket.cancel.is_cancelled()
     }
 
-    /// Checks that the archive has the entry at `index`, and returns the reason if it doesn't.
+    /// Checks that the archive contains the entry at `index`, and returns the reason if it does
+    /// not.
     fn check(&mut self, index: u64) -> Result<(), String> {
         let unreadable =
-            |error| format!("this member could not write the archive if it led: {error}");
+            |error| format!("this member would be unable to write the archive as leader: {error}");
         let advanced = self.advance(index);
         let is_due = self.searched.as_ref().is_none_or(|(at, delay, error)| {
             let is_failing = error.is_some() || !self.has(index);
@@ -130,7 +131,8 @@ impl<M: RawStateMachine> Monitor<M> {
         index <= self.known.as_ref().map_or(0, |(_, end)| end.last.0.index)
     }
 
-    /// Follows the known history up to `index`. This takes three requests, or one if it is stalled.
+    /// Follows the known timeline up to `index`. This takes three requests, or one if the timeline
+    /// has not advanced.
     fn advance(&mut self, index: u64) -> Result<()> {
         while let Some((history, end)) = &mut self.known
             && end.last.0.index < index
@@ -144,8 +146,8 @@ impl<M: RawStateMachine> Monitor<M> {
         Ok(())
     }
 
-    /// Finds the history that this cluster wrote last. An earlier cluster may have had the same id,
-    /// but not the same data directories.
+    /// Finds the timeline that this cluster wrote most recently. An earlier cluster may have had
+    /// the same id, but not the same data directories.
     fn search(&mut self) -> Result<()> {
         let (members, cluster) = (
             self.replica.status().members,

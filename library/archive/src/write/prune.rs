@@ -1,4 +1,5 @@
-//! Removes the objects that no kept moment needs. Manifests go first, so a crash leaves no snapshot without its parts or segments.
+//! Deletes objects that are outside the retention period. Manifests are deleted first, so that a
+//! crash never leaves a snapshot without its parts or segments.
 
 use crate::bucket::Bucket;
 use crate::error::Result;
@@ -6,7 +7,8 @@ use crate::history::History;
 use crate::names::{HistoryId, SegmentName, SnapshotName};
 use crate::snapshot::Manifest;
 
-/// Prunes all histories, with `newest` as the newest snapshot of `own`. `retention` is in nanoseconds.
+/// Prunes all timelines. `newest` is the newest snapshot of `own`, and `retention` is in
+/// nanoseconds.
 pub(super) fn prune(
     bucket: &Bucket,
     own: &History,
@@ -16,7 +18,8 @@ pub(super) fn prune(
     let Some(stored) = bucket.find(&newest.path(own.id))? else {
         return Ok(());
     };
-    // The store has a clock of its own. So a group whose clock is years ahead removes nothing too early.
+    // Also use the store's clock, so that a cluster whose clock is far ahead does not delete
+    // anything too early.
     let stored_at = stored.last_modified.timestamp_nanos_opt();
     let now = newest.time.min(stored_at.map_or(0, |nanos| nanos.max(0) as u64));
     keep_from(bucket, own.id, now.saturating_sub(retention))?;
@@ -24,7 +27,8 @@ pub(super) fn prune(
         let Some(end) = bucket.end(other.id)? else {
             continue;
         };
-        // An empty group that was started by mistake must not remove the only copy of a group that died long ago.
+        // An empty cluster that was started by mistake must not delete the only copy of a cluster
+        // that stopped long ago.
         if end.until.max(own.opened) < now.saturating_sub(end.retention) {
             bucket.delete(
                 bucket
@@ -32,14 +36,14 @@ pub(super) fn prune(
                     .iter()
                     .map(|snapshot| snapshot.path(other.id)),
             )?;
-            // The last segment stays, because it has the highest revision.
+            // Keep the last segment, because it records the highest revision.
             remove_before(bucket, other.id, u64::MAX, end.name)?;
         }
     }
     Ok(())
 }
 
-/// Keeps the newest snapshot from which the moment `oldest` can be restored, and all that came after it.
+/// Deletes everything before the newest snapshot from which the time `oldest` can be restored.
 fn keep_from(bucket: &Bucket, history: HistoryId, oldest: u64) -> Result<()> {
     let mut old = bucket.snapshots(history)?;
     old.retain(|snapshot| snapshot.time <= oldest);
@@ -51,8 +55,8 @@ fn keep_from(bucket: &Bucket, history: HistoryId, oldest: u64) -> Result<()> {
     remove_before(bucket, history, kept.begun, kept.first)
 }
 
-/// Removes the parts of snapshots that were begun before this time, and the segments and
-/// clock samples before `first`.
+/// Deletes the parts of snapshots that were started before `begun`, and the segments and clock
+/// samples before `first`.
 fn remove_before(
     bucket: &Bucket,
     history: HistoryId,
@@ -63,7 +67,8 @@ fn remove_before(
     for folder in folders.iter().filter(|name| **name < history.parts_of(begun)) {
         bucket.delete_folder(folder)?;
     }
-    // The last sample before the first segment has the offset at its start.
+    // Keep the last sample before the first segment, because it has the offset at the segment's
+    // start.
     let mut samples = bucket.samples(history)?;
     samples.retain(|sample| sample.cluster <= first.from);
     samples.pop();

@@ -1,4 +1,4 @@
-//! Makes segments from what the replica has, and creates them in the store.
+//! Builds segments from the replica's log, and uploads them.
 
 use std::time::Duration;
 
@@ -15,13 +15,14 @@ use crate::segment::{End, Segment};
 use crate::time::cluster_time;
 use crate::time::length;
 
-/// The idle interval as a multiple of the maximum lag, and its limit unless the lag is even longer.
+/// The idle interval as a multiple of `max_lag`, and its upper limit, which applies unless
+/// `max_lag` is even longer.
 const IDLE: u32 = 10;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 impl<M: RawStateMachine> Job<M> {
-    /// An idle cluster writes an empty segment after this time, as proof that it is running and
-    /// nothing has happened. Restores may have to wait for that segment.
+    /// Returns the interval at which an idle cluster writes an empty segment, as proof that it is
+    /// running and nothing has changed. Restores may have to wait for that segment.
     pub(super) fn idle_interval(&self) -> Duration {
         self.lags(IDLE).min(IDLE_MAX).max(self.settings.max_lag)
     }
@@ -32,7 +33,8 @@ impl<M: RawStateMachine> Job<M> {
             .wait(self.replica.export_entries(first, bytes_max))??)
     }
 
-    /// Writes the first segment of a history, unless the store lets one writer overwrite another.
+    /// Writes the first segment of a timeline, after checking that the store supports conditional
+    /// writes.
     pub(super) fn begin(&self, history: &History) -> Result<End> {
         match self.bucket.create(&history.path(), history)? {
             true => Err(ArchiveError::Unconditional(self.bucket.url.to_string())),
@@ -43,7 +45,8 @@ impl<M: RawStateMachine> Job<M> {
         }
     }
 
-    /// Writes a segment without entries. It says that the chain goes on from what is applied now.
+    /// Writes an empty segment, which indicates that the chain resumes at the current applied
+    /// index.
     pub(super) fn mark_gap(
         &self,
         history: &History,
@@ -55,13 +58,13 @@ impl<M: RawStateMachine> Job<M> {
         let status = self.replica.status();
         let index = status.applied.min(status.durable);
         let last = match self.entries(index, 0) {
-            // The log begins right behind that entry. No later writer will find the entry either.
+            // The log starts right after that entry, so no later writer will find it either.
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
                 Some((Position::new(index, status.term), 0))
             }
             entries => entries?.first().map(|entry| (entry.position, entry.time)),
         };
-        let last = last.ok_or(ArchiveError::Interrupted("the log is still being flushed"))?;
+        let last = last.ok_or(ArchiveError::Interrupted("the log has not been synced yet"))?;
         let end = self.end(
             history,
             name,
@@ -103,7 +106,7 @@ impl<M: RawStateMachine> Job<M> {
             .create(&segment.end.name.path(history.id), &segment)?
         {
             true => Ok(segment.end),
-            false => Err(ArchiveError::Interrupted("another writer has been quicker")),
+            false => Err(ArchiveError::Interrupted("another writer created the segment first")),
         }
     }
 

@@ -1,4 +1,5 @@
-//! The snapshots of one run of segments. They are stored beside the chain, which doesn't wait for them.
+//! Manages the snapshots of one run of segments. They are uploaded concurrently, so that segments
+//! never wait for them.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -16,18 +17,19 @@ use crate::snapshot::{Manifest, Parts};
 use crate::time::cluster_time;
 use crate::time::length;
 
-/// A snapshot that has failed is tried again after so many times the greatest lag. Each further failure doubles that, up to the second number.
+/// The initial and maximum backoff after a failed snapshot, as multiples of `max_lag`. Each failure
+/// doubles the backoff.
 const RETRY: u32 = 10;
 const RETRY_MAX: u32 = 300;
 
 #[derive(Default)]
 pub(super) struct Snapshots {
-    /// The newest one. Without any, the segments are of no use.
+    /// The newest snapshot. Without one, the segments cannot be restored.
     pub newest: Option<SnapshotName>,
     next: Next,
-    /// The last failure, and the pause after it.
+    /// The time of the last failure, and the backoff after it.
     failed: Option<(Instant, Duration)>,
-    /// The snapshot after which old objects were last removed, and the thread for that.
+    /// The snapshot that triggered the latest pruning, and the pruning task.
     pruned: Option<(SnapshotName, Task<()>)>,
 }
 
@@ -36,7 +38,8 @@ enum Next {
     #[default]
     NotBegun,
     Uploading(Task<io::Result<Manifest>>),
-    /// Its parts are stored. It waits until the chain has reached its time, and the index that was applied then.
+    /// The parts are uploaded. The manifest waits until the chain reaches the snapshot's time and
+    /// the index that was applied at that time.
     Uploaded(SnapshotName, Manifest, u64),
 }
 
@@ -45,7 +48,7 @@ impl Snapshots {
         matches!(self.next, Next::Uploaded(..))
     }
 
-    /// Begins the next snapshot if it is due, and notices the end of its upload.
+    /// Starts the next snapshot if it is due, and checks whether its upload has finished.
     pub fn advance<M: RawStateMachine>(&mut self, job: &Job<M>, history: HistoryId, end: &End) {
         let is_due = self.is_due(job);
         let next = match &mut self.next {
@@ -63,7 +66,7 @@ impl Snapshots {
                 .failed
                 .map_or(job.lags(RETRY), |(_, pause)| pause.saturating_mul(2));
             self.failed = Some((Instant::now(), pause.min(job.lags(RETRY_MAX))));
-            tracing::warn!("no snapshot was archived, and it is tried again: {error}");
+            tracing::warn!("cannot archive a snapshot, retrying: {error}");
             job.progress.failed(&error);
             Next::NotBegun
         });
@@ -88,16 +91,17 @@ impl Snapshots {
             && name.time <= end.until
             && applied <= end.last.0.index
         {
-            // A new leader's clock may be a little behind the entries.
+            // A new leader's clock may be slightly behind the timestamps of the entries.
             name.time = name.time.max(end.last.1);
-            // If the name is taken, a retry has met its own first attempt.
+            // If the object already exists, an earlier attempt has succeeded.
             job.bucket.create(&name.path(history), &manifest)?;
             (self.newest, self.next, self.failed) = (Some(name), Next::NotBegun, None);
         }
         Ok(())
     }
 
-    /// Removes old objects after each snapshot, and when a writer begins. So a shorter retention makes room in a store that is full.
+    /// Deletes expired objects after each snapshot and when a writer starts, so that a shorter
+    /// retention period frees space in a full store.
     pub fn prune<M: RawStateMachine>(&mut self, job: &Job<M>, history: &History) -> Result<()> {
         let is_due = |newest: &SnapshotName| {
             let pruned = self.pruned.as_mut();
@@ -110,7 +114,8 @@ impl Snapshots {
         let prune = move |bucket| match prune(&bucket, &history, newest, retention) {
             Ok(()) | Err(ArchiveError::Interrupted(_)) => {}
             Err(error) => {
-                tracing::warn!("old objects stay in the archive until the next snapshot: {error}")
+                tracing::warn!("cannot delete expired objects from the archive, retrying after the next \
+                     snapshot: {error}")
             }
         };
         self.pruned = Some((newest, Task::start("archive-prune", &job.bucket, prune)?));
@@ -119,7 +124,7 @@ impl Snapshots {
 }
 
 impl<M: RawStateMachine> Job<M> {
-    /// Begins to store a snapshot. A replay goes on from it with the segment `first`.
+    /// Starts uploading a snapshot. A replay from it continues with the segment `first`.
     fn upload(&self, history: HistoryId, first: SegmentName) -> io::Result<Next> {
         let exported = self.bucket.wait(self.replica.export_snapshot());
         let snapshot = exported
@@ -138,7 +143,8 @@ impl<M: RawStateMachine> Job<M> {
         Task::start("archive-snapshot", &self.bucket, upload).map(Next::Uploading)
     }
 
-    /// A snapshot serves the moments from now on. So it may hold changes that were applied while it was written out.
+    /// Names an uploaded snapshot. It is valid only from the current time, so it may contain
+    /// changes that were applied during the upload.
     fn uploaded(&self, manifest: Manifest) -> Result<Next> {
         let name = SnapshotName {
             revision: self.read_revision()?,

@@ -1,4 +1,4 @@
-//! How the archive is doing, and the warnings when it falls behind.
+//! The archiver's status, and warnings when the archive lags.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -6,29 +6,32 @@ use std::time::{Duration, Instant, SystemTime};
 use crate::segment::End;
 use crate::time::{Utc, moment};
 
-/// The archive is behind after so many times the greatest lag. One slow call is no reason for a warning.
+/// The multiple of `max_lag` after which the archive counts as lagging, so that one slow request
+/// does not cause a warning.
 pub(super) const PATIENCE: u32 = 5;
-/// The time after which a warning is repeated.
+/// The interval at which a warning is repeated.
 pub(super) const REMINDER: Duration = Duration::from_secs(300);
 
-/// The state of an [`Archiver`](crate::Archiver). The leader writes, and followers monitor.
+/// The status of an [`Archiver`](crate::Archiver). The leader writes the archive, and followers
+/// monitor it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
     /// Whether this replica writes the archive.
     pub is_writer: bool,
-    /// The moment up to which all is archived, if that is more than five times the greatest lag ago. If a new leader can't read the store, this is
-    /// the moment at which it was elected.
+    /// The time up to which the archive is complete, if it lags by more than five times
+    /// [`max_lag`](crate::Settings::max_lag). If a new leader cannot read the store, this is the
+    /// time of its election.
     pub behind_since: Option<SystemTime>,
     /// The time of the newest snapshot since the last gap. Only the leader reports it.
     pub last_snapshot: Option<SystemTime>,
-    /// The last error since the archive was up to date. It may name the store's address.
+    /// The last error since the archive was up to date. It may contain the store's address.
     pub error: Option<String>,
     /// The difference between this replica's wall clock and cluster time, in either direction.
     pub clock_offset: Duration,
 }
 
-/// The news that the writer shares with other threads.
+/// The progress that the writer shares with other threads.
 pub(super) struct Progress {
     patience: Duration,
     known: Mutex<Known>,
@@ -36,13 +39,14 @@ pub(super) struct Progress {
 
 #[derive(Default)]
 struct Known {
-    /// When the archive was last up to date, or this replica began to lead. `None` while it follows.
+    /// When the archive was last up to date, or when this replica became the leader. It is `None`
+    /// on a follower.
     fresh_at: Option<Instant>,
-    /// The group's time up to which nothing is missing.
+    /// The cluster time up to which the archive is complete.
     complete_until: u64,
-    /// The newest moment that can be restored, and its index. In an idle group, that moment lags.
+    /// The newest restorable time and its index. The time lags in an idle cluster.
     restorable: (u64, u64),
-    /// The moment that a user waits for.
+    /// The time that a flush is waiting for.
     wanted: u64,
     /// Whether a flush has requested another step of the writer.
     is_woken: bool,
@@ -79,7 +83,7 @@ impl Progress {
         *self.known() = Known::default();
     }
 
-    /// Records a follower's finding: since when the archive lags, and why.
+    /// Records a follower's observation: the time since which the archive lags, and the reason.
     pub fn observed(&self, lag: Option<(u64, String)>) {
         let mut known = self.known();
         (known.missing_since, known.error) = lag.unzip();
@@ -93,7 +97,7 @@ impl Progress {
         }
     }
 
-    /// The chain has this end, and can be restored from the snapshot of this time.
+    /// Records the end of the chain, and the time of the newest snapshot.
     pub fn archived(&self, end: &End, snapshot: u64) {
         let mut known = self.known();
         known.restorable = (end.until, end.last.0.index);
@@ -101,7 +105,8 @@ impl Progress {
         known.last_snapshot = Some(snapshot);
     }
 
-    /// The archive had all that was applied at the time `now`, which was the instant `at`.
+    /// Records that the archive contained all applied entries at the cluster time `now`, which was
+    /// read at `at`.
     pub fn is_up_to_date(&self, now: u64, at: Instant) {
         let mut known = self.known();
         (known.fresh_at, known.error) = (Some(at), None);
@@ -109,7 +114,7 @@ impl Progress {
     }
 
     pub fn failed(&self, error: &dyn std::error::Error) {
-        tracing::debug!("the archiver tries again: {error}");
+        tracing::debug!("archiving failed, retrying: {error}");
         self.known().error = Some(error.to_string());
     }
 
@@ -129,13 +134,15 @@ impl Progress {
         std::mem::take(&mut self.known().is_woken)
     }
 
-    /// The time alone would not do: after a restart, the group's clock may be behind the archive.
+    /// Returns whether the archive covers both `time` and `index`. The time alone is not enough,
+    /// because cluster time may be behind the archive after a restart.
     pub fn has(&self, time: u64, index: u64) -> bool {
         let (until, last) = self.known().restorable;
         until >= time && last >= index
     }
 
-    /// Warns while the archive is behind. The writer can't do that itself: a slow store holds it up.
+    /// Logs warnings while the archive lags. The writer cannot do this itself, because a slow store
+    /// blocks it.
     pub async fn warn(self: Arc<Self>) {
         let mut warned: Option<Instant> = None;
         loop {
@@ -148,10 +155,11 @@ impl Progress {
                 continue;
             };
             if warned.is_none_or(|at| at.elapsed() >= REMINDER) {
-                let slow = "the store is slow, or the first snapshot is still on its way";
+                let slow = "the store is slow, or the first snapshot is still being uploaded";
                 let why = status.error.as_deref().unwrap_or(slow);
                 tracing::warn!(
-                    "nothing was archived since {}; writes go on: {why}",
+                    "nothing has been archived since {}, but the cluster still accepts writes: \
+                     {why}",
                     Utc(since)
                 );
                 warned = Some(Instant::now());

@@ -1,7 +1,8 @@
-//! A new writer finds its group's history, and the place where it ends. It knows nothing but what the store has.
+//! Finds the timeline that a new writer continues, using only the contents of the store.
 //!
-//! The cluster's id doesn't suffice for that. A group whose directories were all wiped has the same id as before, and so has a copy of a whole
-//! group. In doubt the writer opens a new history: that costs only a snapshot.
+//! The cluster id is not enough, because a cluster whose data directories were all wiped has the
+//! same id as before, and so does a copy of a whole cluster. If in doubt, the writer creates a new
+//! timeline, which costs only one snapshot.
 
 use little_raft::error::ReadError;
 use little_raft::raw::RawStateMachine;
@@ -11,24 +12,25 @@ use crate::error::{ArchiveError, Result};
 use crate::history::History;
 use crate::segment::End;
 
-/// How the end of a history relates to this replica's log.
+/// The result of comparing the last entry of a timeline with this replica's log.
 enum Kinship {
-    /// The log has the same entry there.
+    /// The log contains the same entry.
     Same,
-    /// The log has been cut behind that place.
+    /// The log has been compacted past that entry.
     Unknown,
-    /// Another group has written it.
+    /// Another cluster wrote the entry.
     Other,
 }
 
 impl<M: RawStateMachine> Job<M> {
-    /// Returns the history to go on with, and its end if it has one.
+    /// Returns the timeline to continue, and its end if it has one.
     pub(super) fn find_history(&self) -> Result<(History, Option<End>)> {
         let (histories, cluster) = (self.bucket.histories()?, self.replica.status().cluster_id);
         let mut perhaps = None;
         for history in histories.iter().rev().filter(|history| history.cluster == cluster) {
             let end = self.bucket.end(history.id)?;
-            // After the barrier, this replica has applied all that an earlier leader has archived.
+            // After the barrier, this replica has applied everything that an earlier leader
+            // archived.
             if end.is_some() {
                 self.barrier()?;
             }
@@ -42,7 +44,8 @@ impl<M: RawStateMachine> Job<M> {
         perhaps.map_or_else(|| Ok((self.open_history(&histories)?, None)), Ok)
     }
 
-    /// Returns the newest history that provably ends with an applied entry. This needs no quorum.
+    /// Returns the newest timeline that provably ends with an applied entry. This requires no
+    /// quorum.
     pub(super) fn find_continuable(&self) -> Result<Option<(History, End)>> {
         let (histories, cluster) = (self.bucket.histories()?, self.replica.status().cluster_id);
         for history in histories
@@ -74,19 +77,20 @@ impl<M: RawStateMachine> Job<M> {
             entries => match entries?.first() {
                 Some(own) if (own.position, own.time) == (position, time) => Ok(Kinship::Same),
                 Some(_) => Ok(Kinship::Other),
-                None => Err(ArchiveError::Interrupted("the log is still being flushed")),
+                None => Err(ArchiveError::Interrupted("the log has not been synced yet")),
             },
         }
     }
 
-    /// Whether a damaged object has the name of the next segment. Then nobody can go on with this history.
+    /// Returns whether a corrupt object occupies the name of the next segment, which prevents any
+    /// writer from continuing the timeline.
     fn is_blocked(&self, history: &History, end: &End) -> Result<bool> {
         if self.bucket.find(&end.next().path(history.id))?.is_none() {
             return Ok(false);
         }
         match self.bucket.end_of(history.id, end.next()) {
             Err(ArchiveError::Damaged { .. }) => Ok(true),
-            // Another writer has been quicker. The next segment that is written here finds that out.
+            // Another writer has created the segment, which the next write will detect.
             read => read.map(|_| false),
         }
     }
@@ -98,11 +102,11 @@ impl<M: RawStateMachine> Job<M> {
         };
         if !self.bucket.create(&history.path(), &history)? {
             return Err(ArchiveError::Interrupted(
-                "another writer has opened a history",
+                "another writer created a timeline first",
             ));
         }
         tracing::info!(
-            "history {} begins in the archive {}",
+            "started timeline {} in the archive {}",
             history.id,
             self.bucket.url
         );
@@ -114,7 +118,7 @@ impl<M: RawStateMachine> Job<M> {
         let members = self.replica.status().members;
         let ids: Vec<u64> = members.iter().filter_map(|member| member.directory_id).collect();
         match ids.is_empty() {
-            true => Err(ArchiveError::Interrupted("the group has only just begun")),
+            true => Err(ArchiveError::Interrupted("no member is bound to a data directory yet")),
             false => Ok(ids),
         }
     }

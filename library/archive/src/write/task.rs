@@ -1,4 +1,4 @@
-//! A thread that works with the store, and doesn't outlive its owner.
+//! A background thread that accesses the store, and does not outlive its owner.
 
 use std::io;
 use std::panic::resume_unwind;
@@ -14,7 +14,8 @@ pub(super) struct Task<T> {
 }
 
 impl<T: Send + 'static> Task<T> {
-    /// Starts the work. The calls of the bucket that it gets fail once the task is cancelled.
+    /// Starts the thread. Requests on the bucket that `work` receives fail once the task is
+    /// canceled.
     pub fn start(
         name: &str,
         bucket: &Bucket,
@@ -29,7 +30,7 @@ impl<T: Send + 'static> Task<T> {
 }
 
 impl<T> Task<T> {
-    /// Returns the result once, when the work is done.
+    /// Takes the result if the work has finished.
     pub fn result(&mut self) -> Option<T> {
         let thread = self.thread.take_if(|handle| handle.is_finished())?;
         Some(thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
@@ -50,7 +51,8 @@ impl<T> Task<T> {
 }
 
 impl<T> Drop for Task<T> {
-    /// It waits, because the thread may hold a view of a state machine whose files are about to be opened again.
+    /// Joins the thread, because it may hold a snapshot of a state machine whose files are about to
+    /// be reopened.
     fn drop(&mut self) {
         self.cancel();
         drop(self.thread.take().map(JoinHandle::join));

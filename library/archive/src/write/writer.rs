@@ -1,7 +1,11 @@
-//! Adds segments and snapshots to one history.
+//! Appends segments and snapshots to one timeline.
 //!
-//! Invariants: only committed entries are archived. A segment is created only if its name is free, so a chain never forks. A snapshot gets its
-//! manifest only after the chain has reached the time at which its last part was stored.
+//! Invariants:
+//!
+//! - Only committed entries are archived.
+//! - A segment is created only if its name is unused, so a chain never forks.
+//! - A snapshot's manifest is written only after the chain has reached the time at which its last
+//!   part was stored.
 
 use std::thread;
 use std::time::Instant;
@@ -18,9 +22,10 @@ use crate::segment::{End, Segment};
 use crate::time::cluster_time;
 use crate::time::{Utc, length, moment};
 
-/// The most bytes of entries in a segment, unless one entry has more.
+/// The size limit of the entries in a segment, which a single entry may exceed.
 const SEGMENT_BYTES_MAX: usize = 4 << 20;
-/// A writer looks after so many times the greatest lag whether its history is still there.
+/// The interval at which a writer checks that its timeline still exists, as a multiple of
+/// `max_lag`.
 const CHECK: u32 = 10;
 
 pub(super) struct Writer<'a, M: RawStateMachine> {
@@ -33,8 +38,9 @@ pub(super) struct Writer<'a, M: RawStateMachine> {
 }
 
 impl<'a, M: RawStateMachine> Writer<'a, M> {
-    /// Goes on from what the store has. If this replica's `former` writer has failed in the same run, its upload goes on. Otherwise a
-    /// store that fails now and then would never get a large snapshot.
+    /// Resumes from the state in the store. If this replica's `former` writer failed in the same
+    /// run, its snapshot upload continues, because otherwise a large snapshot might never complete
+    /// on an unreliable store.
     pub fn take_over(job: &'a Job<M>, former: &mut Option<Self>) -> Result<Self> {
         let (history, end) = job.find_history()?;
         let end = match end {
@@ -44,7 +50,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         Self::resume(job, history, end, former)
     }
 
-    /// Continues a history after `end`.
+    /// Continues a timeline after `end`.
     pub fn resume(
         job: &'a Job<M>,
         history: History,
@@ -76,7 +82,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         Ok(writer)
     }
 
-    /// Does what is due. Returns whether the chain has caught up.
+    /// Performs all work that is due. Returns whether the chain has caught up.
     pub fn step(&mut self) -> Result<bool> {
         let (job, now, begun) = (self.job, cluster_time(&self.job.replica), Instant::now());
         self.record_clock()?;
@@ -116,13 +122,15 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
     /// Writes the next segment. Returns whether the chain has caught up.
     fn append(&mut self) -> Result<bool> {
         self.check()?;
-        // After the barrier, all is applied here that was acknowledged before `now`.
+        // After the barrier, this replica has applied everything that was acknowledged before
+        // `now`.
         let now = cluster_time(&self.job.replica);
         self.job.barrier()?;
         self.append_applied(now)
     }
 
-    /// Writes a segment of applied entries, which must include all acknowledged before `now`.
+    /// Writes a segment of applied entries, which must include all that were acknowledged before
+    /// `now`.
     fn append_applied(&mut self, now: u64) -> Result<bool> {
         let job = self.job;
         let applied = job.replica.status().applied;
@@ -137,7 +145,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             .map_or(self.end.last, |entry| (entry.position, entry.time));
         let has_caught_up = last.0.index >= applied;
         if entries.is_empty() && !has_caught_up {
-            // The leader's own disk is behind the others. The next step comes after the usual pause.
+            // The leader's own disk lags behind the followers. Retry after the usual interval.
             return Ok(true);
         }
         let until = if has_caught_up {
@@ -173,20 +181,22 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         Ok(())
     }
 
-    /// Goes on behind the entries that the log has lost.
+    /// Records a gap, and resumes after the entries that were compacted.
     fn skip(&mut self) -> Result<()> {
         let since = Utc(moment(self.end.restorable_until()));
         self.end = self
             .job
             .mark_gap(&self.history, self.end.next(), self.clock.latest)?;
         tracing::warn!(
-            "the archive has a gap after {since}: the log no longer has those entries; it goes on with a snapshot"
+            "the archive has a gap after {since}, because those entries have been compacted; \
+             resuming with a snapshot"
         );
         self.snapshots = Snapshots::default();
         Ok(())
     }
 
-    /// A bucket may have been emptied, or made anew. It would take further segments, and nothing could be restored from them.
+    /// Checks that the timeline still exists. An emptied or recreated bucket would accept further
+    /// segments, but nothing could be restored from them.
     fn check(&mut self) -> Result<()> {
         if self.checked.elapsed() < self.job.lags(CHECK) {
             return Ok(());
@@ -195,7 +205,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         for name in snapshot.into_iter().chain([self.history.path()]) {
             if self.job.bucket.find(&name)?.is_none() {
                 let url = &self.job.bucket.url;
-                tracing::warn!("the object {name} has disappeared from {url}; it will be replaced");
+                tracing::warn!("object {name} has disappeared from {url} and will be replaced");
                 return Err(ArchiveError::damaged(&name, "is missing"));
             }
         }

@@ -1,10 +1,11 @@
-//! The fields of the public types, in the order of their encoding. Messages and private types have their lists beside them.
+//! The fields of the public types, in encoding order. Messages and private types list their fields
+//! next to their definitions.
 
 use bytes::{Bytes, BytesMut};
 
 use crate::*;
 
-// These types are on the wire and on disk.
+// These types appear in messages and on disk.
 
 codec_enum! {
     EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Version = 3, Session = 4, Digest = 5, Wake = 6, Skip = 7 }
@@ -40,11 +41,11 @@ impl Codec for Entry {
     fn encode_as(&self, format: Format, out: &mut BytesMut) {
         self.position.encode_as(format, out);
         self.kind.encode(out);
-        0u8.encode(out); // Flags. There are none yet.
+        0u8.encode(out); // Flags; none are defined yet.
         self.time.encode_as(format, out);
         if format == Format::Wire {
             self.checksum.encode(out);
-            8u32.encode(out); // The length of the extensions. The proposal is the only one so far.
+            8u32.encode(out); // Length of the extensions, currently only the proposal number.
             self.proposal.encode(out);
         }
         self.payload
@@ -75,7 +76,7 @@ impl Codec for Proposal {
     wire_by_default!();
     fn encode_as(&self, format: Format, out: &mut BytesMut) {
         self.kind.encode(out);
-        // A checksum would tell something about the command.
+        // A checksum would leak information about the command.
         let checksum = if format == Format::Wire {
             self.checksum
         } else {
@@ -99,7 +100,7 @@ impl Codec for Proposal {
 }
 
 impl EntryKind {
-    /// The algorithm looks into memberships, so a record has them whole.
+    /// The flight recorder stores memberships in full, because the algorithm inspects them.
     fn payload_format(self, format: Format) -> Format {
         match self {
             Self::Membership => Format::Wire,
@@ -108,7 +109,7 @@ impl EntryKind {
     }
 }
 
-// These types are only in records.
+// These types appear only in the flight recorder.
 
 codec_struct! {
     Leases { longest, drift }
@@ -140,11 +141,11 @@ codec_enum! {
         LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11
     }
     Campaign as "campaign" { Silence(leader, time) = 0, Transfer(leader) = 1 }
-    VoteRefusal as "vote refusal" { HasLeader(leader) = 0, OldLog(last) = 1, OldTerm = 2, Voted(other) = 3, MayNotVote = 4 }
-    StepDown as "reason to step down" {
+    VoteRefusal as "vote rejection reason" { HasLeader(leader) = 0, OldLog(last) = 1, OldTerm = 2, Voted(other) = 3, MayNotVote = 4 }
+    StepDown as "step-down reason" {
         Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5
     }
-    IgnoreReason as "reason to ignore" {
+    IgnoreReason as "ignore reason" {
         OtherRecipient = 0, SenderDirectoryId = 1, RecipientDirectoryId = 2, FormerBoot = 3, DistantTerm = 4
     }
 }

@@ -1,6 +1,6 @@
 //! Macros that implement [`Codec`](crate::Codec) from a list of fields or variants.
 
-/// Implements `encode` and `decode` for a type that has both formats.
+/// Implements `encode` and `decode` for a type that supports both formats.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! wire_by_default {
@@ -14,7 +14,8 @@ macro_rules! wire_by_default {
     };
 }
 
-/// Implements [`Codec`](crate::Codec) for structs. The fields are encoded in the given order, perhaps after a version.
+/// Implements [`Codec`](crate::Codec) for structs. The fields are encoded in the given order, after
+/// an optional version byte.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! codec_struct {
@@ -36,15 +37,15 @@ macro_rules! codec_struct {
     )*};
 }
 
-/// Implements [`Codec`](crate::Codec) for enums. A byte says which variant it is; the values in the variant follow. The text
-/// after `as` names the type in errors.
+/// Implements [`Codec`](crate::Codec) for enums, as a tag byte followed by the variant's fields.
+/// The string after `as` names the type in error messages.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! codec_enum {
     ($($name:ident $(<$($of:ident),*>)? as $what:literal {
         $($variant:ident $(($($held:ident),*))? $({ $($field:ident),* })? = $tag:literal),* $(,)?
     })*) => {$(
-        #[allow(unused_variables, reason = "variants without values need no format")]
+        #[allow(unused_variables, reason = "unit variants do not use the format")]
         impl $(<$($of: $crate::Codec),*>)? $crate::Codec for $name $(<$($of),*>)? {
             $crate::wire_by_default!();
             fn encode_as(&self, format: $crate::Format, out: &mut bytes::BytesMut) {

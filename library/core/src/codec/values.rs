@@ -1,4 +1,4 @@
-//! The encoding of numbers, bytes, text and collections.
+//! The encoding of integers, bytes, strings and collections.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,7 +12,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::{Codec, DecodeError, Format, codec_enum, wire_by_default};
 
-/// The longest payload in a record. A damaged record could claim more.
+/// The maximum payload length in a recording. It limits the allocation that a corrupted recording
+/// can cause.
 const RECORDED_BYTES_MAX: usize = 1 << 30;
 const SHORT_NUMBER: DecodeError = DecodeError::Short("a number");
 
@@ -87,7 +88,7 @@ fn take_varint(input: &mut Bytes) -> Result<u64, DecodeError> {
     Err(DecodeError::Unknown("number", number))
 }
 
-/// A duration is a number of nanoseconds.
+/// A duration is encoded in nanoseconds.
 impl Codec for Duration {
     wire_by_default!();
     fn encode_as(&self, format: Format, out: &mut BytesMut) {
@@ -98,7 +99,7 @@ impl Codec for Duration {
     }
 }
 
-/// A record has only the length. Zeros take the place of the bytes.
+/// The flight recorder stores only the length, and decoding fills the bytes with zeros.
 impl Codec for Bytes {
     wire_by_default!();
     fn encode_as(&self, format: Format, out: &mut BytesMut) {
@@ -124,7 +125,7 @@ impl Codec for String {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let bytes = Bytes::decode(input)?;
         let length = bytes.len() as u64;
-        Self::from_utf8(bytes.to_vec()).or(Err(DecodeError::Unknown("text of bytes", length)))
+        Self::from_utf8(bytes.to_vec()).or(Err(DecodeError::Unknown("string encoding, length", length)))
     }
 }
 
@@ -160,13 +161,14 @@ macro_rules! codec_collections {
             wire_by_default!();
             fn encode_as(&self, format: Format, out: &mut BytesMut) {
                 (self.len() as u32).encode_as(format, out);
-                #[allow(unused_parens, reason = "the item of a map has two parts")]
+                #[allow(unused_parens, reason = "map items are key-value pairs")]
                 for ($($part),*) in self.iter() {
                     $($part.encode_as(format, out);)*
                 }
             }
             fn decode_as(format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
-                // It grows item by item. Memory is never reserved for a count that comes from outside.
+                // The count is untrusted, so grow the collection item by item instead of
+                // preallocating.
                 let count = u32::decode_as(format, input)?;
                 (0..count).map(|_| Codec::decode_as(format, input)).collect()
             }

@@ -3,7 +3,7 @@ use bytes::Bytes;
 use super::*;
 use crate::{EntryKind, Position};
 
-/// Returns chunks with these numbers of entries. The first entry has index 1.
+/// Returns chunks with the given lengths, starting at index 1.
 fn chunks_of(lengths: &[u64]) -> Chunks {
     let entry = |index| Entry {
         position: Position::new(index, 1),
@@ -41,7 +41,7 @@ fn whole_chunks_are_shared_and_parts_copied() {
     );
     assert_eq!(share(1, 40, 39), [20, 19], "the last chunk does not fit");
     assert_eq!(share(1, 40, 5), [5]);
-    assert_eq!(share(1, 40, 0), [1], "at least one");
+    assert_eq!(share(1, 40, 0), [1], "at least one entry is returned");
     let known = chunks.get(1, 20, usize::MAX);
     let shared = chunks.share(1, 63, usize::MAX);
     assert!(Arc::ptr_eq(&known, &shared[0]), "the chunk was copied");

@@ -37,8 +37,8 @@ fn with(terms: &[u64]) -> Log {
     log
 }
 
-/// A simple and slow log, to compare with. Every entry has a unique name, and each write knows the names of its
-/// entries.
+/// A simple reference implementation of the log. Every entry has a unique id, and each write
+/// records the ids of its entries.
 #[derive(Default)]
 struct Model {
     base: Position,
@@ -129,7 +129,7 @@ impl Model {
     }
 }
 
-/// A log and its model, which get the same operations.
+/// A log and its reference model, which receive the same operations.
 struct Pair {
     log: Log,
     model: Model,
@@ -138,7 +138,7 @@ struct Pair {
 }
 
 impl Pair {
-    /// Returns a random number from `least` to `most`.
+    /// Returns a random number in `least..=most`.
     fn between(&mut self, least: u64, most: u64) -> u64 {
         least + self.random.below(most + 1 - least)
     }
@@ -214,7 +214,7 @@ impl Pair {
     fn compare_cached(&mut self, begin: u64, end: u64) {
         assert!(
             self.log.cached_from() <= self.log.durable() + 1,
-            "entries that are not durable are cached"
+            "entries that are not durable must be cached"
         );
         let (first, last) = (self.between(begin, end + 1), self.between(begin, end + 1));
         let bytes_max = self.random.below(300) as usize;
@@ -222,7 +222,7 @@ impl Pair {
         assert_eq!(cached.is_some(), first >= self.log.cached_from());
         if let Some(cached) = cached {
             let wanted = self.model.entries(first, end, bytes_max);
-            assert_eq!(*cached, wanted, "from {first} in {bytes_max}");
+            assert_eq!(*cached, wanted, "entries from {first}, limited to {bytes_max} bytes");
         }
         let from = first.max(self.log.cached_from());
         let entries = self.model.entries(from, last, usize::MAX);
@@ -272,7 +272,7 @@ fn p42_a_base_of_another_term_clears_what_is_being_written() {
     assert_eq!(log.last(), Position::new(2, 3));
     log.append(entry(3, 3, 0));
     log.flushed(1);
-    assert_eq!(log.durable(), 2, "the write had another entry 3");
+    assert_eq!(log.durable(), 2, "the write contained a different entry 3");
 }
 
 #[test]
@@ -283,8 +283,8 @@ fn the_search_for_a_conflict_skips_whole_terms() {
         ("beyond the end", Position::new(12, 7), Position::new(10, 6)),
         ("an earlier term", Position::new(10, 5), Position::new(7, 5)),
         ("between terms", Position::new(9, 3), Position::new(3, 1)),
-        ("in the run", Position::new(5, 4), Position::new(5, 4)),
-        ("before all", Position::new(9, 0), Position::new(0, 0)),
+        ("within a term", Position::new(5, 4), Position::new(5, 4)),
+        ("before the first entry", Position::new(9, 0), Position::new(0, 0)),
     ];
     for (row, limit, floor) in rows {
         assert_eq!(log.find_conflict_by_term(limit), floor, "{row}");
@@ -297,7 +297,7 @@ fn cached_returns_at_least_one_entry_and_no_more_than_fit() {
     (1..=4).for_each(|index| log.append(entry(index, 1, 100)));
     let one = entry(1, 1, 100).bytes();
     let mut count = |first, bytes_max| log.cached(first, bytes_max).map(|some| some.len());
-    assert_eq!(count(1, 0), Some(1), "at least one, however large");
+    assert_eq!(count(1, 0), Some(1), "one entry is returned regardless of its size");
     assert_eq!(count(1, 3 * one - 1), Some(2));
     assert_eq!(count(1, 3 * one), Some(3));
     assert_eq!(count(5, usize::MAX), Some(0), "no entry after the end");
@@ -318,7 +318,8 @@ fn appending_with_a_gap_panics() {
     with(&[1]).append(entry(3, 1, 0));
 }
 
-/// A leader's clock may be behind. A new entry is not earlier than any entry that was in memory.
+/// A new leader's clock may be behind, but timestamps must not decrease even after the entries have
+/// been evicted.
 #[test]
 fn p57_the_newest_time_outlives_its_entry() {
     let mut log = empty();
@@ -349,11 +350,12 @@ fn a_base_knows_its_last_terms_however_often_the_log_was_compacted() {
     assert_eq!(applied.terms.len(), Base::TERMS_MAX);
     assert_eq!(applied.position_at(60), Some(Position::new(60, 30)));
     assert_eq!(applied.position_at(29), Some(Position::new(29, 15)));
-    assert_eq!(applied.position_at(28), None, "its term is forgotten");
-    assert_eq!(applied.position_at(61), None, "it is not covered");
+    assert_eq!(applied.position_at(28), None, "the term is no longer recorded");
+    assert_eq!(applied.position_at(61), None, "the entry is after the snapshot");
 }
 
-/// Pitfall 73. The newest flush says that all before it are done, so a late report of an earlier one changes nothing.
+/// A sync implies that all earlier writes are durable, so a late report of an earlier sync has no
+/// effect.
 #[test]
 fn p73_flushes_may_be_reported_in_any_order() {
     let mut log = with(&[1]);

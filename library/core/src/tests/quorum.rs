@@ -8,7 +8,7 @@ fn simple(voters: u64) -> Membership {
     Membership::initial((1..=voters).map(|id| Member::voter(id, "")))
 }
 
-/// A simple and slow way to find the greatest value that more than half of the voters have reached.
+/// Finds the highest value that a majority of the voters has reached, by brute force.
 fn slowly(voters: &[u64], values: &[u64]) -> u64 {
     let value = |id: &u64| values[*id as usize];
     let is_reached =
@@ -17,13 +17,13 @@ fn slowly(voters: &[u64], values: &[u64]) -> u64 {
     reached.max().unwrap_or(0)
 }
 
-/// Returns all ways to give each of `count` replicas a value up to 3.
+/// Returns all assignments of the values 0 to 3 to `count` replicas.
 fn all_values(count: u32) -> impl Iterator<Item = Vec<u64>> {
     (0..4u64.pow(count))
         .map(move |code| (0..count).map(|digit| code / 4u64.pow(digit) % 4).collect())
 }
 
-/// Returns a joint membership of five members with these new and old voters.
+/// Returns a joint configuration of five members with the given new and old voters.
 fn joint(incoming: &[u64], outgoing: &[u64]) -> Membership {
     let role = |half: &[u64], id| half.contains(&id).then_some(Role::Voter);
     let members = (1..=5).map(|id| Member {
@@ -83,7 +83,7 @@ fn p34_learners_are_never_asked() {
         ..Member::voter(9, "")
     });
     let reached = membership.reached_by_quorum(|id| {
-        assert_ne!(id, ReplicaId(9), "a learner was asked");
+        assert_ne!(id, ReplicaId(9), "a learner was counted");
         id.0
     });
     assert_eq!(reached, 2);

@@ -58,17 +58,17 @@ impl World {
             };
             set_disk(&mut disk, words);
             if leader.is_some() {
-                // The election raises the term, and the new leader appends an entry.
+                // The election will increment the term, and the new leader will append an entry.
                 disk.hard_state.term -= 1;
-                let own = disk.entries.pop().expect("the leader's own entry");
-                assert_eq!(own.position.term, disk.hard_state.term + 1, "own term");
+                let own = disk.entries.pop().expect("log should end with the leader's entry");
+                assert_eq!(own.position.term, disk.hard_state.term + 1, "the last entry must be from the leader's term");
                 let committed = disk.hard_state.committed;
                 disk.hard_state.committed = committed.min(disk.last().index);
             }
             self.machines.insert(id, Machine::new(config, disk));
             self.in_voice(Voice::Nothing, |world| world.drain(id));
         }
-        // Without a restart, no replica has made a lease promise before.
+        // Replicas that have not restarted have no earlier lease promise to wait for.
         let is_restart = words.option("restarted").is_some();
         let lease = words.option("lease").filter(|_| !is_restart);
         let promised = lease.map_or(Duration::ZERO, time);
@@ -100,7 +100,7 @@ impl World {
 
     pub(super) fn join(&mut self, words: &Words<'_>) {
         let id = words.id(1);
-        let any = self.machines.values().next().expect("a group to join");
+        let any = self.machines.values().next().expect("cluster should exist before `join`");
         let directory_id = match words.words.get(3) {
             Some(directory_id) => number(directory_id),
             None => 100 + id,

@@ -1,4 +1,4 @@
-//! Properties that are checked in every script.
+//! Safety properties that are checked in every scenario.
 
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 use little_raft_core::{
@@ -8,8 +8,8 @@ use little_raft_core::{
 use super::world::World;
 
 impl World {
-    /// Checks that the membership in force is the newest in the log, that each term has one leader, and that committed
-    /// entries are durable on a majority and never change.
+    /// Checks that the membership in effect is the latest in the log, that each term has at most
+    /// one leader, and that committed entries are durable on a majority and never change.
     pub fn check(&mut self, id: u64) {
         if self.may_break_promises {
             return;
@@ -20,25 +20,26 @@ impl World {
         let disk = machine.disk_to_be();
         let in_log = disk.entries.iter().rev().find_map(Entry::membership);
         let in_log = in_log.as_ref().unwrap_or(&disk.base.membership);
-        assert_eq!(raft.membership(), in_log, "{id} goes by another membership");
+        assert_eq!(raft.membership(), in_log, "replica {id} does not use the latest membership in its log");
         if raft.state() == State::Leader {
             let leader = self.leaders.entry(raft.term()).or_insert(id);
-            assert_eq!(*leader, id, "two leaders of term {}", raft.term());
+            assert_eq!(*leader, id, "two leaders in term {}", raft.term());
         }
         if self.keeps_lost_entries == Some(id) {
             return;
         }
         for index in raft.base().index.max(1)..=raft.committed() {
-            let term = raft.term_at(index).expect("what is committed is there");
+            let term = raft.term_at(index).expect("committed entry should be in the log");
             match self.committed.get(&index) {
-                Some(first) => assert_eq!(*first, term, "{id} committed another entry {index}"),
+                Some(first) => assert_eq!(*first, term, "replica {id} committed a different entry at index {index}"),
                 None => self.check_durable(raft, Position::new(index, term)),
             }
             self.committed.insert(index, term);
         }
     }
 
-    /// Checks only leaders, because only they count replicas. A joint membership needs both majorities.
+    /// Checks that a committed entry is durable on a majority, or on both majorities of a joint
+    /// configuration. Only leaders are checked, because only they count replicas.
     fn check_durable(&self, raft: &Raft, position: Position) {
         if raft.state() != State::Leader {
             return;
@@ -47,13 +48,13 @@ impl World {
             let disk = self.machines.get(&id.0).map(|machine| &machine.disk);
             disk.is_some_and(|disk| disk.holds(position))
         };
-        for role in [|it: &Member| it.role, |member: &Member| member.next_role] {
+        for role in [|member: &Member| member.role, |member: &Member| member.next_role] {
             let is_held = has_majority(raft.membership(), role, holds);
-            assert!(is_held, "{position} is committed, and not durable");
+            assert!(is_held, "entry {position} is committed but not durable on a majority");
         }
     }
 
-    /// Rule 1: when a message leaves, its sender has durably what the message claims.
+    /// Checks that the sender has persisted the state that a message reports.
     pub fn check_promise(&self, message: &Message) {
         if self.may_break_promises {
             return;
@@ -70,7 +71,7 @@ impl World {
             }
             Body::AppendEntriesReply(reply) => match reply.outcome {
                 AppendOutcome::Matched(index) => {
-                    // The leader of a later term may have replaced the entries in the same flush.
+                    // The leader of a later term may have overwritten the entries in the same sync.
                     (disk.hard_state.term, disk.last().index) >= (message.term, index)
                 }
                 AppendOutcome::Heartbeat => disk.hard_state.term >= message.term,
@@ -79,11 +80,12 @@ impl World {
             _ => true,
         };
         let from = message.from;
-        assert!(is_kept, "{from} claims something that is not durable");
+        assert!(is_kept, "replica {from} sent a message before persisting its state");
     }
 }
 
-/// Counts the voters with this role, without the code under test.
+/// Returns whether `holds` is true for a majority of the voters, independently of the code under
+/// test.
 fn has_majority(
     members: &Membership,
     role: fn(&Member) -> Option<Role>,

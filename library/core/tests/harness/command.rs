@@ -1,45 +1,64 @@
-//! The commands of a script. Replicas are named by their ids; `..` stands for a number.
+//! The commands of the scenario language. Replicas are referred to by id, and `..` stands for a
+//! number.
 //!
 //! ```text
-//! group 1 2 3 [leader=1] [term=2] [log=1@1,2@2] [committed=2] [window=..] [window_bytes=..] [message=..] [cache=..]
-//!             [uncommitted=..] [apply=..] [lease=10s] [restarted=yes] [unbound=yes] [witnesses=3,5]
-//!             [asks=10s]       how long initial members without data ask whether the group exists; without it they don't
-//!                              starts replicas with these logs; the leader's first entry is the last of the log
-//! state 2 [term=..] [log=..] [committed=..] [vote=..]    replica 2 starts with this state instead
-//! elect 1 [by 2 3]             1 is elected; only these voters get its messages
+//! Setup
+//! group 1 2 3 [leader=1] [term=2] [log=1@1,2@2] [committed=2] [window=..] [window_bytes=..]
+//!     [message=..] [cache=..] [uncommitted=..] [apply=..] [lease=10s] [restarted=yes]
+//!     [unbound=yes] [witnesses=3,5] [asks=10s]
+//!                            starts a cluster; with `leader`, the log's last entry is the
+//!                            leader's no-op; `asks` sets the bootstrap wait (default: none)
+//! state 2 [term=..] [log=..] [committed=..] [vote=..]
+//!                            restarts 2 with this state
+//! elect 1 [by 2 3]           elects 1, delivering its vote requests only to these voters
+//! join 4 [as 107] [witness=yes] [initial_members=1,2,3] [renews=yes]
+//!                            starts an empty replica; `as` sets its data directory id
+//! lost 5 except 3            declares that only 3 still has the committed entries from 5 on
 //!
-//! propose 1 "x" [bytes=300] [after=w] [prefix=7]     only behind the proposal "w"; with this prefix in its number
-//! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5 timing:10ms:100ms renew:2:5@1 [expecting=2]
-//! ask 1 "x"                    asks the leader; `answer 1` lets its state machine answer the first question
-//! read 1 r                     transfer 1 [to 2]           compact 1 5                 unreachable 1 2
-//! accepting 1 no               timing 1 10ms 100ms
-//! join 4 [witness=yes] [initial_members=1,2,3] [renews=yes]
-//!                              starts a new replica without a log, and without members unless they are given;
-//!                              `join 4 as 107` sets its data directory
-//! lost 5 except 3              only 3 keeps the committed entries from 5 on
+//! Requests
+//! propose 1 "x" [bytes=300] [after=w] [prefix=7]
+//!                            proposes "x", optionally ordered after the proposal "w"
+//! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5
+//!     timing:10ms:100ms renew:2:5@1 [expecting=2]
+//!                            proposes a membership change; `spare` adds a learner
+//! read 1 r                   starts a linearizable read named r
+//! ask 1 "x" | answer 1       sends a leader query, or responds to the oldest one
+//! transfer 1 [to 2]          transfers leadership
+//! compact 1 5                compacts the log up to index 5
+//! timing 1 10ms 100ms        sets the heartbeat interval and the election timeout
 //!
-//! deliver 1->2 [first|last|urgent] [term=..] [boot=..] ...      delivers all waiting messages, or one; can change them
-//! deliver 1->2 3 [kept]        delivers the third waiting message; `kept`: a copy of it stays
-//! drop 1->2 [first|last]       duplicate 1->2              reverse 1->2
-//! keep 1->2 as late            keeps copies of the waiting messages; `replay late` delivers them
-//! cut 1->2 | cut 1             loses all messages there from now on, and the waiting ones; `heal` ends all cuts
-//! cut 1->2 bulk                loses only messages with entries
+//! Network
+//! deliver 1->2 [first|last|urgent] [term=..] [boot=..] ...
+//!                            delivers pending messages, optionally with altered fields
+//! deliver 1->2 3 [kept]      delivers the third pending message; `kept` leaves a copy
+//! drop 1->2 [first|last]     drops pending messages
+//! duplicate 1->2             duplicates the pending messages
+//! reverse 1->2               reverses their order
+//! keep 1->2 as late          saves copies of them, which `replay late` delivers
+//! cut 1->2 | cut 1           drops all pending and future messages on a link, or of a replica
+//! cut 1->2 bulk              drops only AppendEntries and forwarded proposals
+//! heal                       restores all links
+//! unreachable 1 2            reports to 1 that messages to 2 may have been lost
 //!
-//! flushed 1 [first]            all writes of 1 are durable, or the first one
-//! hang 1 | unhang 1            the disk of 1 hangs, or works again
-//! reading 1 fails              1 can't read its log from storage
-//! slow 2                       the state machine of 2 reports only after `applied 2 first|last`
-//! hold 1                       the outputs after the next input of 1 are taken with those of a later input, or by `drain 1`
-//! crash 1 | restart 1          1 loses all that is not flushed
-//! restart 1 start=3/7          its 3rd start, with the random number 7; the starts of a copy repeat only the first number
+//! Disks and processes
+//! flushed 1 [first]          completes all pending writes of 1, or only the first
+//! hang 1 | unhang 1          stalls or resumes the disk
+//! accepting 1 no|yes         makes the disk full, or frees space
+//! reading 1 fails            makes log reads from storage fail
+//! slow 2                     delays apply reports until `applied 2 first|last`
+//! hold 1                     postpones the next outputs until another input or `drain 1`
+//! crash 1 | restart 1        crashes or restarts 1, which loses all unsynced writes
+//! restart 1 start=3/7        restarts with startup count 3 and random part 7; a restored
+//!                            backup repeats only the count
 //!
-//! advance 1 400ms              the clock of 1 advances, and 1 wakes at its deadlines; `advance all` is for all replicas
-//! due 1                        the clock of 1 advances to its deadline, and 1 wakes
-//! pause 1 400ms                the clock of 1 advances, and 1 does not wake; `wake 1` wakes it
-//! run 2s                       time passes while network and disks work; the transcript has only decisions
-//! settle                       network and disks work until nothing is left to do
-//! status                       shows all replicas
-//! quietly <command>            leaves the command's effects out of the transcript
+//! Time and output
+//! advance 1|all 400ms        advances the clock, waking the replica at its deadlines
+//! due 1                      advances the clock to the next deadline and wakes the replica
+//! pause 1 400ms | wake 1     advances the clock without waking the replica, or wakes it
+//! run 2s                     runs the cluster, omitting messages and writes from the transcript
+//! settle                     like `run`, but until the cluster is idle and without passing time
+//! status                     prints the state of all replicas
+//! quietly <command>          runs a command without a transcript
 //! ```
 
 use std::collections::VecDeque;
@@ -67,14 +86,14 @@ impl World {
                 self.step(id(1), Input::Read(ticket));
             }
             "ask" => {
-                let text = line.split('"').nth(1).expect("a question in quotes");
+                let text = line.split('"').nth(1).expect("query should be in quotes");
                 let ticket = self.ticket(&format!("{text:?}"));
                 let question = Bytes::copy_from_slice(text.as_bytes());
                 self.step(id(1), Input::Ask(ticket, question));
             }
             "answer" => {
                 let question = self.machine(id(1)).asked.pop_front();
-                let question = question.expect("something was asked");
+                let question = question.expect("a query should be pending");
                 let answer = question.question.to_ascii_uppercase().into();
                 self.step(id(1), Input::Answer(question, answer));
             }
@@ -107,7 +126,7 @@ impl World {
                     "first" => unreported.pop_front(),
                     _ => unreported.pop_back(),
                 };
-                let index = index.expect("something was applied");
+                let index = index.expect("an apply report should be pending");
                 self.step(id(1), Input::Applied(index));
             }
             "deliver" => {
@@ -172,18 +191,18 @@ impl World {
                 machine.config.boot = start.unwrap_or(machine.config.boot + 1);
                 machine.start();
                 self.quietly(|world| world.drain(id(1)));
-                self.film_deed(id(1), "starts again", "重新启动");
+                self.film_deed(id(1), "restarts", "重新启动");
             }
             "status" => self.status(),
             "quietly" => {
-                let rest = line.strip_prefix("quietly ").expect("a command after it");
+                let rest = line.strip_prefix("quietly ").expect("`quietly` should be followed by a command");
                 self.quietly(|world| world.obey(rest));
             }
             other => panic!("unknown command {other:?}"),
         }
     }
 
-    /// Meanwhile there is neither a transcript nor a film.
+    /// Runs `act` without adding to the transcript or the recording.
     fn quietly(&mut self, act: impl FnOnce(&mut Self)) {
         let film = self.film.take();
         self.in_voice(Voice::Nothing, act);
@@ -216,7 +235,7 @@ impl World {
     }
 
     fn propose(&mut self, words: &Words<'_>, line: &str) {
-        let text = line.split('"').nth(1).expect("a command in quotes");
+        let text = line.split('"').nth(1).expect("command should be in quotes");
         let ticket = self.ticket(&format!("{text:?}"));
         let length = words.number("bytes").unwrap_or_default() as usize;
         let payload = Bytes::from(format!("{text:.<length$}"));
@@ -234,7 +253,7 @@ impl World {
         self.step(words.id(1), Input::Propose { number, proposal });
     }
 
-    /// Returns the number of a proposal. Each replica has a prefix of its own for each of its starts.
+    /// Returns the number for a proposal. Each incarnation of a replica has its own prefix.
     fn number(&self, words: &Words<'_>, ticket: u64) -> u64 {
         let own = self.machines[&words.id(1)].prefix();
         (words.number("prefix").unwrap_or(own) << 32) + ticket + 1
@@ -268,7 +287,7 @@ impl World {
                 if words.words.get(3) == Some(&"kept") {
                     return vec![waiting[place].clone()];
                 }
-                vec![waiting.remove(place).expect("so many wait there")]
+                vec![waiting.remove(place).expect("the link should have that many pending messages")]
             }
             None => std::mem::take(waiting).into(),
         }
@@ -311,7 +330,7 @@ impl World {
         });
     }
 
-    /// Advances these clocks together. Replicas wake at their deadlines.
+    /// Advances the clocks of `ids` in lockstep, waking each replica at its deadlines.
     fn pass(&mut self, by: u64, ids: &[u64], after: impl Fn(&mut Self)) {
         let mut left = by;
         loop {
@@ -321,7 +340,7 @@ impl World {
                 deadline.saturating_sub(machine.clock)
             };
             let next = ids.iter().map(|id| (until(id), *id)).min();
-            let (wait, first) = next.expect("somebody");
+            let (wait, first) = next.expect("cluster should not be empty");
             let passed = wait.min(left);
             ids.iter().for_each(|&id| self.machine(id).clock += passed);
             if wait > left {
@@ -343,7 +362,7 @@ impl World {
             let part = match (raft.state(), raft.leader()) {
                 (State::Leader, _) => "leader".to_owned(),
                 (State::Follower, Some(leader)) => format!("follows {leader}"),
-                (State::Follower, None) => "follows nobody".to_owned(),
+                (State::Follower, None) => "has no leader".to_owned(),
                 (State::PreCandidate, _) => "pre-candidate".to_owned(),
                 (State::Candidate, _) => "candidate".to_owned(),
             };

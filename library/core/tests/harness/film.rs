@@ -1,7 +1,7 @@
-//! Films what a script does: the frames of a recording for the page.
+//! Records a scenario as a sequence of frames for the dashboard.
 //!
-//! The time of a film is not that of the replicas' clocks. It passes only while messages are on their way, and while a viewer reads, so
-//! everything can be followed.
+//! Recording time is independent of the replicas' clocks. It advances only while a message is in
+//! flight or a note is displayed, so that the viewer can follow every step.
 
 use little_raft_core::Message;
 use little_raft_page::frame::{self, Condition, Frame, Kind, Log, PageEvent, Text};
@@ -11,18 +11,18 @@ use super::sentences;
 use super::world::World;
 
 const ON_THE_WAY_MS: f64 = 700.0;
-/// A note stays this long, and longer for each letter.
+/// How long a note is displayed, plus `LETTER_MS` per character.
 const NOTE_MS: f64 = 1000.0;
 const LETTER_MS: f64 = 22.0;
 
 pub struct Film {
     now: f64,
-    /// Frames without their messages.
+    /// The frames, without their messages.
     frames: Vec<Frame>,
     /// The events since the last frame.
     events: Vec<PageEvent>,
     messages: Vec<Sent>,
-    /// Most elections are told as in the paper, which has no pre-votes.
+    /// Whether to show pre-votes. Most elections are shown as in the paper, without them.
     has_pre_votes: bool,
 }
 
@@ -30,7 +30,7 @@ pub struct Film {
 struct Sent {
     message: Message,
     shown: frame::Message,
-    /// Whether the network loses it. What a script drops is left out.
+    /// Whether the network loses the message. Messages removed by `drop` are not shown at all.
     is_lost: bool,
 }
 
@@ -45,13 +45,13 @@ impl Film {
         }
     }
 
-    /// Returns the frames, each with the messages that are on their way then.
+    /// Returns the frames, each with the messages that are in flight at its time.
     fn developed(self) -> Vec<Frame> {
         let mut frames = self.frames;
         let messages = self.messages.into_iter();
         let messages = messages.filter(|sent| sent.is_lost || sent.shown.arrives.is_some());
         let mut messages: Vec<frame::Message> = messages.map(|sent| sent.shown).collect();
-        // Two replies at once look like one.
+        // Two identical replies at the same time are shown as one.
         messages.dedup();
         for frame in &mut frames {
             let is_on_its_way = |message: &&frame::Message| {
@@ -74,9 +74,9 @@ impl Film {
     }
 }
 
-/// The film of a world. Without one, all of this does nothing.
+/// Recording hooks. They do nothing unless a recording is in progress.
 impl World {
-    /// Shows a text, and gives time to read it.
+    /// Shows a note for long enough to read it.
     pub fn film_note(&mut self, kind: Kind, text: Text) {
         let Some(film) = &mut self.film else { return };
         let until = film.now + NOTE_MS + LETTER_MS * text.en.len() as f64;
@@ -84,7 +84,7 @@ impl World {
         self.film_until(until);
     }
 
-    /// Shows what the script has done to a replica, for a moment.
+    /// Briefly shows an action that the scenario performed on a replica.
     pub fn film_deed(&mut self, id: u64, en: &str, zh: &str) {
         let Some(film) = &mut self.film else { return };
         let until = film.now + ON_THE_WAY_MS;
@@ -93,7 +93,7 @@ impl World {
         self.film_until(until);
     }
 
-    /// Whether pre-votes are shown from now on.
+    /// Sets whether pre-votes are shown.
     pub fn film_pre_votes(&mut self, are_shown: bool) {
         if let Some(film) = &mut self.film {
             film.has_pre_votes = are_shown;
@@ -126,7 +126,8 @@ impl World {
         });
     }
 
-    /// Lets a message arrive, once it has been on its way for long enough. A copy of it was sent when the original was.
+    /// Shows the arrival of a message after its travel time. A duplicate has the send time of the
+    /// original.
     pub fn film_arrival(&mut self, message: &Message) {
         let Some(film) = &mut self.film else { return };
         let Some(original) = film.messages.iter_mut().find(|sent| sent.message == *message) else {
@@ -144,12 +145,12 @@ impl World {
     }
 
     pub fn film_end(&mut self) -> Vec<Frame> {
-        let now = self.film.as_ref().expect("a film").now;
+        let now = self.film.as_ref().expect("a recording should be in progress").now;
         self.film_until(now + 1.0);
-        self.film.take().expect("a film").developed()
+        self.film.take().expect("a recording should be in progress").developed()
     }
 
-    /// Takes a frame of what has happened until now, and lets the time pass.
+    /// Captures a frame of the current state and advances the recording to `time`.
     fn film_until(&mut self, time: f64) {
         let Some(mut film) = self.film.take() else {
             return;
@@ -210,7 +211,7 @@ impl World {
     }
 }
 
-/// The log of a replica that has crashed.
+/// Returns the log of a crashed replica.
 fn log_on_disk(machine: &Machine) -> Log {
     let last = machine.disk.last().index;
     let committed = machine.shown_committed.min(last);
@@ -224,7 +225,7 @@ fn log_on_disk(machine: &Machine) -> Log {
     }
 }
 
-/// The name of a replica, as in the paper's figures.
+/// Returns a replica's name in the style of the paper's figures.
 pub fn name(id: u64) -> String {
     format!("S{id}")
 }

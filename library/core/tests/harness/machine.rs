@@ -1,4 +1,4 @@
-//! One replica with its disk, its clock and its state machine.
+//! A simulated host: one replica with its disk, clock and state machine.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -30,7 +30,7 @@ impl Disk {
         if let Some(first) = write.entries.first() {
             let first = first.position.index;
             self.entries.retain(|entry| entry.position.index < first);
-            assert_eq!(self.last().index + 1, first, "a gap in the log on disk");
+            assert_eq!(self.last().index + 1, first, "the log on disk has a gap");
             self.entries.extend(write.entries.iter().cloned());
         }
     }
@@ -70,7 +70,7 @@ impl Disk {
         self.entries.iter().filter(is_one).cloned().collect()
     }
 
-    /// Whether the disk has this entry, or a snapshot that covers it.
+    /// Returns whether the disk has this entry or a snapshot that covers it.
     pub fn holds(&self, position: Position) -> bool {
         let mut entries = self.entries.iter();
         position.index <= self.base.position.index || entries.any(|entry| entry.position == position)
@@ -88,24 +88,24 @@ pub struct Machine {
     pub raft: Option<Raft>,
     pub clock: u64,
     pub disk: Disk,
-    /// Writes that are not flushed, each with the reply that leaves after its flush.
+    /// Writes that are not synced yet, each with the reply to send after its sync.
     pub writes: VecDeque<(Write, Option<Box<Message>>)>,
-    /// The newest of those replies whose write is flushed.
+    /// The latest such reply whose write has been synced.
     pub acknowledgement: Option<Box<Message>>,
-    /// How often it was started, also on other disks.
+    /// The number of startups, including those with other disks.
     pub starts: u64,
     pub is_disk_hung: bool,
-    /// Whether the outputs after the next input are not taken.
+    /// Whether to postpone taking the outputs after the next input.
     pub is_held: bool,
     pub is_log_unreadable: bool,
-    /// Whether the state machine reports applied entries only after the command `applied`.
+    /// Whether the state machine waits for the `applied` command before it reports progress.
     pub is_slow: bool,
     pub unreported: VecDeque<u64>,
-    /// The questions that the state machine has not answered.
+    /// The queries that the state machine has not responded to yet.
     pub asked: VecDeque<Question>,
     /// When a snapshot was last sent to each follower that needs one.
     snapshots_sent: BTreeMap<ReplicaId, u64>,
-    /// The committed index that is already in the transcript.
+    /// The commit index last shown in the transcript.
     pub shown_committed: u64,
 }
 
@@ -135,13 +135,13 @@ impl Machine {
     pub fn start(&mut self) {
         let now = self.now();
         let raft = Raft::new(self.config.clone(), self.disk.restored(), now);
-        let raft = raft.expect("a timing that works");
+        let raft = raft.expect("timeouts should be valid");
         self.shown_committed = raft.committed();
         self.raft = Some(raft);
         self.starts += 1;
     }
 
-    /// Returns the prefix of its present start.
+    /// Returns the proposal number prefix of the current incarnation.
     pub fn prefix(&self) -> u64 {
         (self.config.id.0 << 16) + ((self.config.directory_id % 256) << 8) + self.starts
     }
@@ -163,7 +163,7 @@ impl Machine {
     }
 
     pub fn raft(&self) -> &Raft {
-        self.raft.as_ref().expect("it is not crashed")
+        self.raft.as_ref().expect("replica should be running")
     }
 
     pub fn step(&mut self, input: Input) {
@@ -181,7 +181,8 @@ impl Machine {
         }
     }
 
-    /// Returns the report that the state machine has applied all entries up to `index`.
+    /// Returns the input that reports `index` as applied, or queues the report if the state machine
+    /// is slow.
     pub fn report_applied(&mut self, index: u64) -> Option<Input> {
         if self.is_slow {
             self.unreported.push_back(index);
@@ -190,7 +191,7 @@ impl Machine {
         Some(Input::Applied(index))
     }
 
-    /// Returns the disk after all writes.
+    /// Returns the contents that the disk will have after all pending writes.
     pub fn disk_to_be(&self) -> Disk {
         let mut disk = self.disk.clone();
         self.writes
@@ -211,7 +212,8 @@ impl Machine {
         }
     }
 
-    /// Returns a snapshot for each follower that needs one, in a single piece. It is sent again after an election timeout.
+    /// Returns a single-chunk snapshot for each follower that needs one. Snapshots are resent after
+    /// an election timeout.
     pub fn snapshots_due(&mut self) -> Vec<Message> {
         let (now, timeout) = (self.clock, self.config.timing.election.as_nanos() as u64);
         let followers: Vec<Follower> = self.raft().followers().collect();

@@ -1,4 +1,4 @@
-//! Parses the words of a command.
+//! Parses scenario commands.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl<'a> Words<'a> {
         self.words
             .get(place)
             .copied()
-            .unwrap_or_else(|| panic!("a word is missing: {:?}", self.words))
+            .unwrap_or_else(|| panic!("missing argument in {:?}", self.words))
     }
 
     pub fn id(&self, place: usize) -> u64 {
@@ -37,7 +37,7 @@ impl<'a> Words<'a> {
     }
 
     pub fn link(&self) -> (u64, u64) {
-        let (from, to) = self.word(1).split_once("->").expect("a link like 1->2");
+        let (from, to) = self.word(1).split_once("->").expect("link should have the form 1->2");
         (number(from), number(to))
     }
 
@@ -53,12 +53,12 @@ impl<'a> Words<'a> {
 
 pub fn number(word: &str) -> u64 {
     word.parse()
-        .unwrap_or_else(|_| panic!("a number, not {word:?}"))
+        .unwrap_or_else(|_| panic!("expected a number, found {word:?}"))
 }
 
-/// `3/7`: the third start, with the random number 7.
+/// Parses an incarnation number. `3/7` is the third startup, with the random part 7.
 pub fn start(word: &str) -> u64 {
-    let (count, random) = word.split_once('/').expect("a start like 3/7");
+    let (count, random) = word.split_once('/').expect("incarnation should have the form 3/7");
     number(count) << 32 | number(random)
 }
 
@@ -67,12 +67,12 @@ pub fn time(word: &str) -> Duration {
         Duration::from_millis(number(millis))
     } else {
         Duration::from_secs(number(
-            word.strip_suffix('s').expect("a time like 5ms or 5s"),
+            word.strip_suffix('s').expect("duration should have the form 5ms or 5s"),
         ))
     }
 }
 
-/// `1@1-3@1,4@2`, or `4` for four entries of term 1.
+/// Parses a log such as `1@1-3@1,4@2`, or `4` for four entries from term 1.
 pub fn log(text: &str) -> Vec<Entry> {
     let mut entries = Vec::new();
     if let Ok(count) = text.parse::<u64>() {
@@ -86,7 +86,7 @@ pub fn log(text: &str) -> Vec<Entry> {
     entries
 }
 
-/// `add:4`, `replace:2:4`, `remove:2`, `voter:4`, `address:2:x`, ...
+/// Parses a membership change such as `add:4`, `replace:2:4`, `remove:2` or `address:2:x`.
 pub fn change(word: &str) -> Change {
     let parts: Vec<&str> = word.split(':').collect();
     let id = || ReplicaId(number(parts[1]));
@@ -122,7 +122,7 @@ pub fn change(word: &str) -> Change {
 }
 
 pub fn position(word: &str) -> Position {
-    let (index, term) = word.split_once('@').expect("a position like 5@2");
+    let (index, term) = word.split_once('@').expect("position should have the form 5@2");
     Position::new(number(index), number(term))
 }
 

@@ -1,15 +1,15 @@
-//! Reads a script, and writes it with the current transcript.
+//! Runs the steps of a scenario file and regenerates their transcripts.
 
 use super::world::World;
 
-/// Plays a script and returns its text, with the current transcript in place of the expected one.
+/// Runs a scenario and returns its text with the actual transcripts in place of the expected ones.
 pub fn play(text: &str) -> String {
     let mut world = World::default();
     let mut played: Vec<String> = Vec::new();
     let mut expected: Vec<&str> = Vec::new();
     let mut happened: Option<Vec<String>> = None;
     let mut commands = 0;
-    // A blank line ends a step. The last step gets one too.
+    // A blank line ends a step, so append one for the last step.
     for line in text.lines().chain([""]) {
         if line.is_empty() {
             let lines = happened.take().unwrap_or_else(|| world.take_transcript());
@@ -33,7 +33,8 @@ pub fn play(text: &str) -> String {
     played.join("\n") + "\n"
 }
 
-/// A step without effects needs no transcript. If the script has one, it says `(nothing)`, and may say why.
+/// Appends a step's transcript. A step without effects needs none, but may have the line
+/// `(nothing)` with an optional explanation.
 fn close_step(played: &mut Vec<String>, is_step: bool, expected: &[&str], happened: Vec<String>) {
     if !is_step || (happened.is_empty() && expected.is_empty()) {
         return;
@@ -60,14 +61,14 @@ pub fn difference(expected: &str, happened: &str) -> String {
         .rposition(|line| line.is_empty())
         .unwrap_or(0);
     let show = |lines: &[&str]| -> String {
-        let until = lines.len().min(same + 12);
+        let until = lines.len().min(same + 25);
         lines[from.min(until)..until]
             .iter()
             .map(|line| format!("    {line}\n"))
             .collect()
     };
     format!(
-        "  expected, from line {}:\n{}  happened:\n{}",
+        "  expected, from line {}:\n{}  actual:\n{}",
         from + 1,
         show(&expected),
         show(&happened)

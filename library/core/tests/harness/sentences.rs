@@ -1,4 +1,4 @@
-//! The words of a film: the terms of the page, and sentences about events in its languages.
+//! Translates states and events for the dashboard, with descriptions in English and Chinese.
 
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 use little_raft_core::{
@@ -47,20 +47,21 @@ pub fn kind(body: &Body) -> &'static str {
         },
         Body::ReadIndex(_) => "ReadIndex",
         Body::ReadIndexReply { .. } => "ReadIndex reply",
-        other => panic!("no recording has had {other:?} until now"),
+        other => panic!("recordings do not support {other:?} yet"),
     }
 }
 
-/// Returns what a film tells of an event. The page shows who follows whom, and who asks for pre-votes.
+/// Returns the description of an event, if it needs one. The dashboard already shows followers and
+/// pre-candidates.
 pub fn event(event: &RaftEvent) -> Option<(Kind, Text)> {
     let (en, zh) = match event {
         RaftEvent::Leadership { term, state, .. } => match state {
             State::Leader => (
-                format!("leads in term {term}"),
+                format!("becomes leader in term {term}"),
                 format!("成为任期 {term} 的领导者"),
             ),
             State::Candidate => (
-                format!("asks for votes in term {term}"),
+                format!("requests votes in term {term}"),
                 format!("在任期 {term} 中请求投票"),
             ),
             State::PreCandidate | State::Follower => return None,
@@ -68,7 +69,7 @@ pub fn event(event: &RaftEvent) -> Option<(Kind, Text)> {
         RaftEvent::VoteRefused(candidate, reason) => {
             let (candidate, (en, zh)) = (name(candidate.0), refusal(*reason)?);
             (
-                format!("refuses its vote to {candidate}: {en}"),
+                format!("rejects {candidate}'s vote request: {en}"),
                 format!("拒绝投票给 {candidate}：{zh}"),
             )
         }
@@ -79,7 +80,7 @@ pub fn event(event: &RaftEvent) -> Option<(Kind, Text)> {
         RaftEvent::Diverged(at) => {
             let text = Text {
                 en: format!(
-                    "finds that the leader has another entry {} than is committed here",
+                    "detects that the leader's entry {} conflicts with its own committed entry",
                     at.index
                 ),
                 zh: format!("发现领导者的条目 {} 与这里已提交的不同", at.index),
@@ -95,10 +96,10 @@ fn refusal(reason: VoteRefusal) -> Option<(String, String)> {
     Some(match reason {
         VoteRefusal::HasLeader(Some(leader)) => {
             let leader = name(leader.0);
-            (format!("{leader} leads"), format!("{leader} 是领导者"))
+            (format!("{leader} is still the leader"), format!("{leader} 是领导者"))
         }
         VoteRefusal::OldLog(_) => (
-            "the candidate's log lacks newer entries".to_owned(),
+            "the candidate's log is not up-to-date".to_owned(),
             "候选者的日志缺少更新的条目".to_owned(),
         ),
         _ => return None,
@@ -106,7 +107,7 @@ fn refusal(reason: VoteRefusal) -> Option<(String, String)> {
 }
 
 pub fn committed(index: u64) -> (Kind, Text) {
-    let en = format!("has committed its log up to entry {index}");
+    let en = format!("commits up to index {index}");
     data(en, format!("已提交日志中直到 {index} 的条目"))
 }
 
@@ -121,17 +122,17 @@ pub fn applied(entry: &Entry) -> Option<(Kind, Text)> {
     })
 }
 
-/// Returns what a film tells of the answer to a proposal.
+/// Returns the description of a proposal's outcome.
 pub fn proposed(what: &str, answer: &Result<Position, Refusal>) -> Option<(Kind, Text)> {
     match answer {
         Ok(Position { index, .. }) => {
             let (en, zh) = proposal(what);
-            let en = format!("writes entry {index}: {en}");
+            let en = format!("appends entry {index}: {en}");
             Some(data(en, format!("写入条目 {index}：{zh}")))
         }
         Err(Refusal::Change(ChangeError::UnderWay)) => {
             let text = Text {
-                en: "refuses the change: its log has an entry that must be committed before"
+                en: "rejects the membership change: an earlier entry must be committed first"
                     .to_owned(),
                 zh: "拒绝变更成员：它的日志中有一个条目必须先提交".to_owned(),
             };
@@ -141,11 +142,11 @@ pub fn proposed(what: &str, answer: &Result<Position, Refusal>) -> Option<(Kind,
     }
 }
 
-/// Takes a command in quotes, or a change of members as scripts have it.
+/// Describes a quoted command or a membership change from a scenario.
 fn proposal(what: &str) -> (String, String) {
     match what.split_once(':') {
-        Some(("voter", id)) => (format!("S{id} gets a vote"), format!("S{id} 获得投票权")),
-        Some(("remove", id)) => (format!("S{id} leaves the group"), format!("S{id} 离开组")),
+        Some(("voter", id)) => (format!("promote S{id} to voter"), format!("S{id} 获得投票权")),
+        Some(("remove", id)) => (format!("remove S{id} from the cluster"), format!("S{id} 离开集群")),
         _ => {
             let command = what.trim_matches('"');
             (command.to_owned(), command.to_owned())
@@ -155,7 +156,7 @@ fn proposal(what: &str) -> (String, String) {
 
 pub fn read(answer: &Result<u64, Refusal>) -> Option<(Kind, Text)> {
     let index = answer.as_ref().ok()?;
-    let en = format!("answers the read once it has applied entry {index}");
+    let en = format!("serves the read after applying entry {index}");
     Some(data(en, format!("应用条目 {index} 之后回答读请求")))
 }
 

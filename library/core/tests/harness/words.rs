@@ -1,4 +1,4 @@
-//! Writes messages, writes and events as lines of a transcript.
+//! Formats messages, writes and events as transcript lines.
 
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 use little_raft_core::{
@@ -8,7 +8,7 @@ use little_raft_core::{
 
 use super::world::Rounds;
 
-/// Writes `3@1-5@1,6@2`: consecutive positions of a term together.
+/// Formats positions as `3@1-5@1,6@2`, merging consecutive positions of the same term.
 pub fn positions(positions: impl Iterator<Item = Position>) -> String {
     let mut runs: Vec<(Position, Position)> = Vec::new();
     for position in positions {
@@ -39,7 +39,7 @@ pub fn write(write: &Write, before: (u64, Option<u64>)) -> String {
         parts.push(format!("term {}, {vote}", hard_state.term));
     }
     if let Some(version) = hard_state.replaced_in {
-        parts.push(format!("replaced in members {version}"));
+        parts.push(format!("replaced in membership v{version}"));
     }
     if let Some(at) = hard_state.diverged_at {
         parts.push(format!("diverged at {at}"));
@@ -48,7 +48,7 @@ pub fn write(write: &Write, before: (u64, Option<u64>)) -> String {
         parts.push(format!("lost up to {at}"));
     }
     if let Some(base) = &write.base {
-        parts.push(format!("base {}", base.position));
+        parts.push(format!("snapshot {}", base.position));
     }
     if !write.entries.is_empty() {
         parts.push(format!("entries {}", entries(&write.entries)));
@@ -72,12 +72,12 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
                 VoteKind::PreVote => "PreVote",
                 VoteKind::Vote | VoteKind::Transfer => "RequestVote",
             };
-            let granted = if reply.granted { "granted" } else { "refused" };
+            let granted = if reply.granted { "granted" } else { "rejected" };
             format!("{kind} {granted}, term {term}")
         }
         Body::AppendEntries(append) => {
             let entries = match append.entries.is_empty() {
-                true => "without entries".into(),
+                true => "(empty)".into(),
                 false => entries(&append.entries),
             };
             let compact_to = match append.compact_to {
@@ -109,11 +109,11 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         Body::InstallSnapshotReply(_) => "InstallSnapshot ok".into(),
         Body::BeginLogAfter(base) => format!("BeginLogAfter {}", base.position),
         Body::Forward(forward) if forward.proposal.kind == EntryKind::Membership => {
-            "Forward a change of members".into()
+            "Forward membership change".into()
         }
         Body::Forward(forward) => format!("Forward {}", payload(&forward.proposal.payload)),
-        Body::ForwardRefused(_, reason) => format!("Forward refused: {}", refusal(reason)),
-        Body::Removed(version) => format!("Removed since version {version}"),
+        Body::ForwardRefused(_, reason) => format!("Forward rejected: {}", refusal(reason)),
+        Body::Removed(version) => format!("Removed in membership v{version}"),
         Body::Renew { .. } => "Renew".into(),
         Body::LaterStart(_) => "LaterStart".into(),
         Body::ReadIndex(_) => "ReadIndex".into(),
@@ -121,7 +121,7 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         Body::Ask(_, question) => format!("Ask {}", payload(question)),
         Body::Answer(_, answer) => format!("Answer {}", payload(answer)),
         Body::TimeoutNow => "TimeoutNow".into(),
-        Body::Replaced(version) => format!("Replaced in members {version}"),
+        Body::Replaced(version) => format!("Replaced in membership v{version}"),
     }
 }
 
@@ -146,7 +146,8 @@ pub fn applied(entry: &Entry) -> Option<String> {
     }
 }
 
-/// Writes `members 3: 1, 2, -3, +4, 5 learns`. During a joint change, `+` marks new voters, and `-` old ones.
+/// Formats a membership as `membership v3: 1, 2, -3, +4, 5 (learner)`. In a joint configuration,
+/// `+` marks incoming voters and `-` outgoing ones.
 pub fn members(membership: &Membership) -> String {
     let parts = membership.members.iter().map(|member| {
         let (role, next) = (member.role, member.next_role);
@@ -156,17 +157,17 @@ pub fn members(membership: &Membership) -> String {
             (false, true) => "+",
             (true, true) | (false, false) => "",
         };
-        let witness = if member.witness { " witness" } else { "" };
-        let learns = if votes(role) || votes(next) {
+        let witness = if member.witness { " (witness)" } else { "" };
+        let learner = if votes(role) || votes(next) {
             ""
         } else {
-            " learns"
+            " (learner)"
         };
         let id = member.id;
-        format!("{sign}{id}{witness}{learns}")
+        format!("{sign}{id}{witness}{learner}")
     });
     let parts: Vec<String> = parts.collect();
-    format!("members {}: {}", membership.version, parts.join(", "))
+    format!("membership v{}: {}", membership.version, parts.join(", "))
 }
 
 pub fn event(event: &RaftEvent) -> String {
@@ -180,29 +181,29 @@ pub fn event(event: &RaftEvent) -> String {
             (State::PreCandidate, _) => format!("becomes pre-candidate, term {term}"),
             (State::Candidate, _) => format!("becomes candidate, term {term}"),
             (State::Follower, Some(leader)) => format!("follows {leader}, term {term}"),
-            (State::Follower, None) => format!("follows nobody, term {term}"),
+            (State::Follower, None) => format!("has no leader, term {term}"),
         },
         RaftEvent::Campaigns(reason) => match reason {
-            Campaign::Silence(None, _) => "campaigns, having no leader".into(),
-            Campaign::Silence(Some(leader), _) => format!("campaigns, as {leader} is silent"),
-            other => format!("campaigns: {other:?}"),
+            Campaign::Silence(None, _) => "times out without a leader".into(),
+            Campaign::Silence(Some(leader), _) => format!("times out waiting for leader {leader}"),
+            other => format!("starts an election: {other:?}"),
         },
         RaftEvent::VoteRefused(candidate, reason) => match reason {
-            VoteRefusal::HasLeader(Some(leader)) => format!("refuses {candidate} for {leader}"),
-            other => format!("refuses {candidate}: {other:?}"),
+            VoteRefusal::HasLeader(Some(leader)) => format!("rejects {candidate}: leader {leader} is alive"),
+            other => format!("rejects {candidate}: {other:?}"),
         },
         RaftEvent::SteppedDown(reason) => format!("steps down: {reason:?}"),
         RaftEvent::Removed => "is removed".into(),
-        RaftEvent::Replaced(version) => format!("is replaced in members {version}"),
-        RaftEvent::Diverged(at) => format!("has another entry than {at}"),
-        RaftEvent::StaleStart => "takes a higher start number".into(),
-        RaftEvent::LostEntries(id, at) => format!("notices that {id} has lost entries up to {at}"),
+        RaftEvent::Replaced(version) => format!("is replaced in membership v{version}"),
+        RaftEvent::Diverged(at) => format!("diverges from the leader at {at}"),
+        RaftEvent::StaleStart => "raises its incarnation number".into(),
+        RaftEvent::LostEntries(id, at) => format!("detects that {id} has lost entries up to {at}"),
         RaftEvent::Ignored(from, reason) => format!("ignores {from}: {reason:?}"),
         other => format!("{other:?}"),
     }
 }
 
-/// The number of a proposal means nothing to a reader.
+/// Formats a rejection without proposal numbers, which mean nothing to the reader.
 pub fn refusal(refusal: &Refusal) -> String {
     match refusal {
         Refusal::Gap(_) => "Gap".into(),

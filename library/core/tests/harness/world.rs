@@ -1,4 +1,4 @@
-//! All replicas and the network between them.
+//! The simulated cluster: all replicas and the network between them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,18 +9,18 @@ use super::film::Film;
 use super::machine::Machine;
 use super::{sentences, words};
 
-/// The contents of the transcript.
+/// The level of detail of the transcript.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Voice {
     All,
-    /// All but messages, writes, and the reasons of campaigns and refused votes.
+    /// Everything except messages, writes, election timeouts and rejected votes.
     Decisions,
-    /// Only the answers to proposals and reads.
+    /// Only the results of proposals and reads.
     Answers,
     Nothing,
 }
 
-/// The transcript numbers read rounds 1, 2, 3 in the order in which they appear.
+/// Renumbers read rounds as 1, 2, 3 in order of their appearance in the transcript.
 #[derive(Default)]
 pub struct Rounds(Vec<u64>);
 
@@ -41,23 +41,23 @@ impl Rounds {
 pub struct World {
     pub machines: BTreeMap<u64, Machine>,
     pub links: BTreeMap<(u64, u64), VecDeque<Message>>,
-    /// Links that lose all messages.
+    /// Links that drop all messages.
     pub cut: BTreeSet<(u64, u64)>,
-    /// Links that lose messages with entries.
+    /// Links that drop bulk messages.
     pub cut_bulk: BTreeSet<(u64, u64)>,
-    /// Copies of messages, for the command `replay`.
+    /// Copies of messages for the `replay` command.
     pub kept: BTreeMap<String, Vec<Message>>,
     pub voice: Voice,
-    /// The proposal or read of each ticket.
+    /// The description of each proposal or read, by ticket.
     pub tickets: Vec<String>,
     rounds: Rounds,
     transcript: Vec<String>,
-    /// The term of each committed entry, and the leader of each term, by the first replica that had one.
+    /// The term of each committed entry and the leader of each term, as first observed.
     pub(super) committed: BTreeMap<u64, u64>,
     pub(super) leaders: BTreeMap<u64, u64>,
-    /// The replica that keeps committed entries which all others have lost.
+    /// The replica that still has committed entries that all others have lost.
     pub(super) keeps_lost_entries: Option<u64>,
-    /// Whether this program has a known bug. Then it may do what `checks.rs` forbids.
+    /// Whether a mutant is being recorded, which disables the checks in `checks.rs`.
     pub(super) may_break_promises: bool,
     pub(super) film: Option<Film>,
 }
@@ -84,7 +84,7 @@ impl Default for World {
 }
 
 impl World {
-    /// Returns the transcript since the last call. Equal messages are written once.
+    /// Returns the transcript since the last call, with identical messages merged into one line.
     pub fn take_transcript(&mut self) -> Vec<String> {
         let lines = std::mem::take(&mut self.transcript);
         let mut said: Vec<(&String, usize)> = Vec::new();
@@ -125,13 +125,13 @@ impl World {
         }
     }
 
-    /// Gives an input to a replica, and carries out its outputs.
+    /// Passes an input to a replica and processes its outputs.
     pub fn step(&mut self, id: u64, input: Input) {
         self.machine(id).step(input);
         self.drain(id);
     }
 
-    /// Carries out a replica's outputs until there are none. After the command `hold`, this happens later.
+    /// Processes a replica's outputs until there are none. The `hold` command postpones this.
     pub fn drain(&mut self, id: u64) {
         let machine = self.machine(id);
         if machine.raft.is_none() || std::mem::take(&mut machine.is_held) {
@@ -149,13 +149,12 @@ impl World {
         let before = self.machine(id).disk_to_be().hard_state;
         let outputs = self.machine(id).outputs();
         let mut inputs = Vec::new();
-        // Each new leader finds where the logs match.
+        // Omit `Matches`, which every new leader reports for every follower.
         let is_told = |event: &&RaftEvent| !matches!(event, RaftEvent::Matches(_));
         for event in outputs.events.iter().filter(is_told) {
             let line = format!("{id} {}", words::event(event));
             self.film_event(id, sentences::event(event));
             match event {
-                // Each leader reports this once for each follower.
                 RaftEvent::Matches(_) => {}
                 RaftEvent::Campaigns(_) | RaftEvent::VoteRefused(..) => self.say_detail(line),
                 _ => self.say(line),
@@ -200,16 +199,16 @@ impl World {
             let (what, from) = (words::payload(&question.question), question.from);
             let index = question.index;
             self.say_answer(format!(
-                "{id} is asked {what} by {from} once {index} is applied"
+                "{id} handles query {what} from {from} once {index} is applied"
             ));
             self.machine(id).asked.push_back(question);
         }
         for (ticket, answer) in outputs.answers {
             let what = self.tickets[ticket as usize].clone();
-            self.say_answer(format!("{id} asked {what}: {}", words::payload(&answer)));
+            self.say_answer(format!("{id} gets the response to {what}: {}", words::payload(&answer)));
         }
         if let Some(base) = outputs.install {
-            self.say(format!("{id} installs the snapshot of {}", base.position));
+            self.say(format!("{id} installs snapshot {}", base.position));
             let index = base.position.index;
             inputs.extend(self.machine(id).report_applied(index));
         }
@@ -245,7 +244,7 @@ impl World {
             Apply::Entries(runs) => runs.concat(),
             Apply::Stored { first, last } => {
                 let entries = self.machine(id).disk.read(first, last);
-                assert_eq!(entries.len() as u64, last + 1 - first, "not on disk");
+                assert_eq!(entries.len() as u64, last + 1 - first, "entries to apply are missing on disk");
                 entries
             }
         };
@@ -290,13 +289,13 @@ impl World {
         }
     }
 
-    /// Delivers the waiting messages of all links, link by link. Returns whether there were any.
+    /// Delivers the selected pending messages, link by link. Returns whether there were any.
     pub fn deliver_all(&mut self, wanted: impl Fn(&Message) -> bool) -> bool {
         let mut delivered = false;
         for link in self.links.keys().copied().collect::<Vec<_>>() {
-            let waiting = std::mem::take(self.links.get_mut(&link).expect("listed"));
+            let waiting = std::mem::take(self.links.get_mut(&link).expect("link should exist"));
             let (now, later) = waiting.into_iter().partition(&wanted);
-            *self.links.get_mut(&link).expect("listed") = later;
+            *self.links.get_mut(&link).expect("link should exist") = later;
             for message in now as VecDeque<Message> {
                 delivered = true;
                 self.deliver(link.1, message);
@@ -319,13 +318,13 @@ impl World {
         flushed
     }
 
-    /// Delivers messages and flushes writes until there are none.
+    /// Delivers messages and syncs writes until none are pending.
     pub fn settle(&mut self) {
         while self.deliver_all(|_| true) | self.flush_some(|_| true) {}
     }
 
-    /// Lets a replica be elected by these voters. Their clocks advance by an election timeout, so that they no longer
-    /// support an old leader.
+    /// Elects `id` with the votes of `voters`. Their clocks advance by an election timeout, so that
+    /// leader stickiness no longer applies.
     pub fn elect(&mut self, id: u64, voters: &[u64]) {
         let is_vote =
             |m: &Message| matches!(m.body, Body::RequestVote(_) | Body::RequestVoteReply(_));
@@ -336,7 +335,7 @@ impl World {
             let machine = self.machine(voter);
             machine.clock += machine.config.timing.election.as_nanos() as u64;
         }
-        // The candidate may first have to learn the term from a refusal.
+        // The candidate may first have to discover the current term from a rejection.
         for _ in 0..3 {
             let machine = self.machine(id);
             machine.clock = machine.clock.max(machine.raft().deadline());
@@ -351,7 +350,7 @@ impl World {
         }
         self.film_pre_votes(true);
         let state = self.machines[&id].raft().state();
-        assert_eq!(state, State::Leader, "{id}, by the votes of {voters:?}");
+        assert_eq!(state, State::Leader, "{id} was not elected by {voters:?}");
         for link in self.links.values_mut() {
             link.retain(|message| !is_vote(message));
         }

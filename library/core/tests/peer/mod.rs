@@ -1,9 +1,9 @@
-//! The identity and the messages for tests with a single replica.
+//! Helpers for tests with a single replica.
 
 use little_raft_core::message::Body;
 use little_raft_core::{Identity, Member, Message, ReplicaId};
 
-/// Returns the identity of a replica at its first start.
+/// Returns the identity of a replica at its first startup.
 pub fn identity(id: u64, initial_members: &[Member]) -> Identity {
     Identity {
         cluster: 9,

@@ -1,4 +1,4 @@
-//! The timers of a leader: by them it has the replicas compare digests, and wake their state machines.
+//! The leader's timers, which trigger digest comparisons and state machine wake-ups.
 
 use std::mem;
 use std::time::Duration;
@@ -11,27 +11,32 @@ use crate::after;
 use crate::machine::digests::DigestCommand;
 use crate::raw::RawStateMachine;
 
-/// How long after a member has come back its state is compared. So one comparison serves several members.
+/// The delay between a member's return and the digest comparison, so that one comparison can cover
+/// several members.
 const COMPARE_AFTER: Duration = Duration::from_millis(500);
-/// Time after which a wake is proposed again, if it changed nothing: it may be lost, or not applied yet.
+/// The delay before a wake-up is proposed again. The earlier proposal may have been lost, or may
+/// not be applied yet.
 const WAKE_AGAIN: Duration = Duration::from_millis(500);
 
-/// The timers of a leader. They end with the leader's term.
+/// The timers of a leader. They are discarded when its term ends.
 pub(super) struct LeaderTimers {
-    /// When the next digests are taken; `u64::MAX` if the machine has none.
+    /// The time of the next digest comparison, or `u64::MAX` if the state machine has no digest.
     digest_at: u64,
-    /// Whether a member has come back since the last digests. Its state is compared even if nothing was applied.
+    /// Whether a member has returned since the last comparison, which forces one even if nothing
+    /// was applied.
     has_member_back: bool,
-    /// The group's time for which a wake was proposed, and when it may be proposed again, on the monotonic clock.
+    /// The cluster time of the last proposed wake-up, and the monotonic time at which to propose it
+    /// again.
     woken: Option<(u64, u64)>,
 }
 
 impl LeaderTimers {
-    /// Returns when a wake for the group's time `at` is due, on the monotonic clock. The group's time is `ahead` of that.
+    /// Returns the monotonic time at which a wake-up for cluster time `at` is due. `ahead` is the
+    /// offset of cluster time from the monotonic clock.
     fn wake_due(&self, at: Option<u64>, ahead: u64) -> u64 {
         let Some(at) = at else { return u64::MAX };
         let again = self.woken.filter(|(proposed, _)| *proposed == at);
-        // The difference of the clocks may be below zero: then it is a number near the greatest.
+        // The offset may be negative, in which case it has wrapped around.
         let due = (at as i128 - i128::from(ahead as i64)).clamp(0, i128::from(u64::MAX)) as u64;
         due.max(again.map_or(0, |(_, again)| again))
     }
@@ -51,7 +56,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Returns when [`fire_leader_timers`](Self::fire_leader_timers) has something to do.
+    /// Returns when [`fire_leader_timers`](Self::fire_leader_timers) should next be called.
     pub(super) fn leader_timers_due(&self) -> u64 {
         let due = |timers: &LeaderTimers| {
             timers.digest_at
@@ -73,13 +78,14 @@ impl<M: RawStateMachine> Engine<M> {
         let wake_at = self.applied.wake_at;
         if timers.wake_due(wake_at, self.clock.ahead()) <= now.monotonic {
             timers.woken = wake_at.map(|at| (at, after(now, WAKE_AGAIN)));
-            // Its entry says the time to all replicas.
+            // The entry carries the current time to all replicas.
             self.propose_own(now, EntryKind::Wake, Bytes::new());
         }
         self.leader_timers = Some(timers);
     }
 
-    /// A member may come back with another state than it had, from a copy of its data directory.
+    /// Schedules a digest comparison, because a returning member may have been restored from a copy
+    /// of its data directory.
     pub(super) fn compare_soon(&mut self, now: Now) {
         if let Some(timers) = self.leader_timers.as_mut().filter(|_| self.has_digests) {
             timers.has_member_back = true;
@@ -87,7 +93,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Proposes an entry of the library's own. Nobody waits for its outcome: a later one takes the place of one that is lost.
+    /// Proposes an internal entry without waiting for the outcome. If it is lost, a later one
+    /// replaces it.
     pub(super) fn propose_own(&mut self, now: Now, kind: EntryKind, payload: Bytes) {
         let proposal = Proposal::new(kind, crc32c::crc32c(&payload), payload);
         let number = self.numbers.take();

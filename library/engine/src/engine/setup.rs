@@ -1,15 +1,16 @@
-//! How an engine begins, and what its runtime may look at.
+//! Construction of an engine, and accessors for its driver.
 
 use little_raft_core::{Config, ConfigError, Input, Now, Raft, Restored};
 
 use super::*;
 
 impl<M: RawStateMachine> Engine<M> {
-    /// An engine that goes on from `restored`, with a machine that has applied up to `applied`, and snapshots at the
-    /// indices `saved` (oldest first).
+    /// Creates an engine from the `restored` log. `applied` is the state machine's last applied
+    /// index, and `saved` lists the indices of the stored snapshots, oldest first.
     ///
     /// # Errors
-    /// When the algorithm refuses the configuration.
+    ///
+    /// Fails if the Raft configuration is invalid.
     pub fn new(
         config: Config,
         engine: EngineConfig,
@@ -58,37 +59,37 @@ impl<M: RawStateMachine> Engine<M> {
         })
     }
 
-    /// The state machine has digests to be compared.
+    /// Enables periodic comparison of state digests.
     pub fn compare_digests(&mut self) {
         self.has_digests = true;
     }
 
-    /// Begins to record what the algorithm is told.
+    /// Starts the flight recorder.
     pub fn record(&mut self, now: Now) {
         self.raft.record(self.clock.tick(now));
     }
 
-    /// Begins another record a little later, because a part of this one was lost.
+    /// Restarts the flight recording after a short delay, because part of it was lost.
     pub fn lose_record(&mut self, now: Now) {
         self.raft.lose_record(now);
     }
 
-    /// The algorithm, to look at.
+    /// Returns the Raft core.
     pub fn raft(&self) -> &Raft {
         &self.raft
     }
 
-    /// How far the group's time is ahead of the monotonic clock, in nanoseconds.
+    /// Returns the offset of cluster time from the monotonic clock, in nanoseconds.
     pub fn time_ahead(&self) -> u64 {
         self.clock.ahead()
     }
 
-    /// The last replica that refused this one, as long as there is no leader.
+    /// Returns the last rejection by another replica, unless a leader has been found since.
     pub fn refused_by(&self) -> Option<&Refused> {
         self.refused.as_ref()
     }
 
-    /// How many operations have not ended.
+    /// Returns the number of pending requests.
     pub fn open(&self) -> usize {
         self.proposals.open() + self.reads.open() + self.questions.open() + self.changes.open()
     }

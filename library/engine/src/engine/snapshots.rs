@@ -1,4 +1,4 @@
-//! The snapshots that the engine has saved, sent and received, and the log that they make needless.
+//! The engine's handling of saved, sent and received snapshots, and of log compaction.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use crate::snapshots::compaction::MovingFollower;
 use crate::snapshots::files::StoredPiece;
 use crate::snapshots::snapshot_sender::{Reading, Sending};
 
-/// No log is kept for a follower that has got neither entries nor pieces of a snapshot for so long, in nanoseconds.
+/// The time without progress after which the log is no longer retained for a follower, in
+/// nanoseconds.
 const STANDSTILL: u64 = 60_000_000_000;
 
 impl<M: RawStateMachine> Engine<M> {
@@ -26,7 +27,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Cuts off the log's head, as far as nobody needs it.
+    /// Compacts the log as far as the state machine and the followers allow.
     pub(super) fn compact(&mut self, now: Now) {
         let followers = self.raft.followers().filter_map(|follower| {
             let (snapshot_bytes, stored_at) = self.snapshot_sender.stored(follower.id);
@@ -42,7 +43,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Replies to the sender of a piece. After the last piece, the snapshot is installed.
+    /// Acknowledges a stored chunk, and installs the snapshot after the last one.
     pub(super) fn piece_stored(&mut self, now: Now, piece: StoredPiece) {
         let StoredPiece { from, base, reply } = piece;
         let is_whole = reply.outcome == SnapshotOutcome::Received;
@@ -64,7 +65,7 @@ impl<M: RawStateMachine> Engine<M> {
         sender.handle_reading(now.monotonic, election, to, reading);
     }
 
-    /// Sends the followers that need a snapshot what is due.
+    /// Advances the snapshot transfers to followers.
     pub(super) fn send_snapshots(
         &mut self,
         now: Now,

@@ -25,7 +25,7 @@ const TRANSFER_TIMEOUTS: u64 = 10;
 pub(super) struct Stall {
     /// The applier's current work, or `None` while it is idle.
     work: Option<Work>,
-    /// Whether the algorithm was last told that the state machine is stalled.
+    /// Whether the stall has been reported to the Raft core.
     is_reported: bool,
     /// When leadership last changed, or a transfer was last started.
     pub(super) last_transfer: u64,

@@ -1,4 +1,4 @@
-//! The calls of users: how each begins to wait, and how the waits end that the applier doesn't answer.
+//! Accepts user requests, and completes those that the applier does not answer.
 
 use std::mem;
 use std::time::Duration;
@@ -56,12 +56,12 @@ impl<M: RawStateMachine> Engine<M> {
             .refused(now, number, refusal, &self.raft, ended);
     }
 
-    /// Takes in a read that must see `index`, or all that is committed now.
+    /// Accepts a read that must observe `index`, or the current commit index if there is none.
     pub(super) fn read(&mut self, now: Now, index: Option<u64>, task: Box<dyn ReadTask<M>>) {
         if self.reads.open() >= self.config.reads_count_max {
             return self.refuse_read(task);
         }
-        // The deadline also holds while the state machine is busy and the read is out of our hands.
+        // The deadline still applies after the read has been passed to a busy applier.
         self.deadlines
             .add(after(now, self.config.timeout), task.wait().expirable());
         let Some(index) = index else {
@@ -70,7 +70,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.reads.await_index(index, task);
         let is_follower = self.raft.leader().is_some() && self.raft.state() != State::Leader;
         if is_follower && index > self.raft.committed() {
-            // With a read index, the leader tells what is committed before its next heartbeat. No read waits for this one.
+            // Request a read index only to learn the commit index before the next heartbeat. No
+            // read waits for the reply.
             self.reads.ask(now, &mut self.raft);
         }
     }
@@ -115,7 +116,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.changes.add(now, request);
     }
 
-    /// Proposes the new addresses of members that have moved. If that fails, it is tried again later.
+    /// Proposes the new addresses of members that have moved. A failed proposal is retried later.
     pub(super) fn record_address_changes(&mut self, now: Now) {
         let changes = self.address_changes.changes(now, &self.raft);
         if changes.is_empty() {
@@ -133,7 +134,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.change_members(now, request);
     }
 
-    /// The wait ends when another replica leads, or after two election timeouts: one to catch up, one to be elected.
+    /// Starts a leadership transfer. It times out after two election timeouts: one for the target
+    /// to catch up, and one for the election.
     pub(super) fn transfer_leadership(&mut self, now: Now, request: TransferRequest) {
         let leader = self.raft.leader();
         if leader != Some(self.raft.config().id) {
@@ -147,7 +149,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.end_transfers();
     }
 
-    /// Answers those whose successor leads.
+    /// Completes the transfers whose target has become leader.
     pub(super) fn end_transfers(&mut self) {
         let us = self.raft.config().id;
         let Some(leader) = self.raft.leader() else {
@@ -164,7 +166,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Ends the waits whose time is over, each with the error that it keeps for that.
+    /// Fails each expired request with its timeout error.
     pub(super) fn expire(&mut self, now: Now) {
         if now.monotonic < self.deadlines.earliest() {
             return;
@@ -187,7 +189,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// The end: gives all waits that can be ended as far as rule 9 allows.
+    /// Stops the engine, and returns the completions of all pending requests. A request only fails
+    /// with a definite error if it cannot take effect any more.
     pub fn stop(&mut self, is_removed: bool) -> EndedWaits {
         self.end(is_removed, false)
     }

@@ -7,7 +7,7 @@ use crate::after;
 use crate::machine::versions::{Report, VersionCommand, Versions};
 use crate::raw::RawStateMachine;
 
-/// What this replica supports, and what it has proposed about that.
+/// The version that this replica supports, and its progress in reporting that version.
 #[derive(Default)]
 pub(super) struct VersionReporter {
     /// The highest version that this binary supports.
@@ -30,8 +30,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.versions.applied = versions;
     }
 
-    /// Lets a new leader set the version of a new cluster. It must be called before the leader
-    /// appends a proposal or sends a message.
+    /// Proposes the initial version if this replica is the leader of a new cluster. It must be
+    /// called before the leader appends a proposal or sends a message.
     pub(super) fn propose_initial_version(&mut self, now: Now) {
         let (reporter, raft) = (&mut self.versions, &self.raft);
         if reporter.binary == 0 || reporter.initial_term == raft.term() {
@@ -47,7 +47,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Returns the report that the log lacks from this replica, and when to propose it.
+    /// Returns this replica's version report if it is missing from the log, and the time at which
+    /// to propose it.
     pub(super) fn next_version_report(&self) -> Option<(Report, u64)> {
         let (reporter, config) = (&self.versions, self.raft.config());
         let applied = &reporter.applied;

@@ -1,4 +1,4 @@
-//! How a request from outside of the group can fail.
+//! The error type for clients outside the cluster.
 
 use std::sync::Arc;
 
@@ -6,18 +6,19 @@ use thiserror::Error;
 
 use crate::pending::Abandoned;
 
-/// Why a `Client` could not do what was asked. The texts say what the replicas said.
+/// An error returned by a `Client`. The messages include the errors that the replicas reported.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// No replica could do it in time. It was not done. Try again once a majority is up.
-    #[error("no replica could do it in time; {0}")]
+    /// No replica could serve the request before the timeout. It had no effect; retry when a
+    /// majority is up.
+    #[error("no replica could serve the request in time; {0}")]
     Unavailable(String),
-    /// The group refuses it, and would again. It was not done.
+    /// The cluster rejected the request, and would reject a retry as well. It had no effect.
     #[error("{0}")]
     Refused(String),
-    /// It may have been done, or may yet be: look at the state before you try again.
-    #[error("it may have been done, or may yet be; {0}")]
+    /// The request may have taken effect, or may still do so. Check the state before you retry.
+    #[error("the request may or may not take effect; {0}")]
     Unknown(String),
     /// The client's queue is full. The request was not sent.
     #[error("the client has too many pending requests; this one was not sent")]

@@ -1,21 +1,25 @@
-//! How a proposal can fail.
+//! The error type for proposals.
 
 use thiserror::Error;
 
 use super::Refused;
 use crate::pending::Abandoned;
 
-/// How a proposal ended, if it was not applied here. All but [`Unknown`](Self::Unknown) are definite: the command
-/// was not applied by this call and never will be (safety rule 9). They say nothing of earlier calls: see
-/// [`Session`](crate::session::Session) for how to try again.
+/// An error returned by a proposal.
+///
+/// Except for [`Unknown`](Self::Unknown), this attempt was not applied and never will be. An
+/// earlier attempt at the same command may have been applied; see
+/// [`Session`](crate::session::Session) for how to retry safely.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// No leader took the command within its time: there was none, or it was handing over, or the outcome of earlier commands was open. It
-    /// was not applied; try again when a majority is up.
-    #[error("no leader was found in time; nothing was proposed, try again once a majority is up")]
+    /// No leader accepted the command before the timeout: there was no leader, a leadership
+    /// transfer was in progress, or the outcome of earlier commands was still undecided. The
+    /// command was not applied; retry when a majority is up.
+    #[error("no leader was found in time; nothing was proposed, retry when a majority is up")]
     NoLeader,
-    /// No leader was found in time, and others refuse this replica. Nothing was proposed.
+    /// No leader was found before the timeout, and another replica rejects this one. Nothing was
+    /// proposed.
     #[error("no leader was found in time, and {0}; nothing was proposed")]
     Refused(Refused),
     /// The replica is overloaded. Nothing was proposed; retry with backoff.
@@ -25,8 +29,8 @@ pub enum ProposeError {
     /// to about half of the timeout.
     #[error("the replica is overloaded; nothing was proposed, try again later")]
     Busy,
-    /// The leader's disk is full, and no other replica can take over. Nothing was proposed; make room.
-    #[error("the leader's disk is full; nothing was proposed, make room on it")]
+    /// The leader's disk is full, and no other replica can take over. Nothing was proposed.
+    #[error("the leader's disk is full; nothing was proposed, free up disk space on the leader")]
     DiskFull,
     /// The command cannot be encoded, or its encoding cannot be decoded again. Nothing was proposed.
     #[error("the command does not survive encoding and decoding: {0}; nothing was proposed")]
@@ -44,102 +48,113 @@ pub enum ProposeError {
         cluster_version: u32,
     },
     /// The command does not fit into a message.
-    #[error("the command has {bytes} bytes, at most {bytes_max} are allowed; nothing was proposed")]
+    #[error("the command is too large ({bytes} bytes, limit: {bytes_max}); nothing was proposed")]
     TooLarge {
-        /// The command's size.
+        /// The size of the command in bytes.
         bytes: usize,
-        /// The largest size allowed.
+        /// The maximum size in bytes.
         bytes_max: usize,
     },
-    /// It was proposed [for one term](crate::proposal::ProposeOptions::in_term), and the leader has another. It was not applied.
+    /// The command was [restricted to one term](crate::proposal::ProposeOptions::in_term), and the
+    /// leader is in a different term. It was not applied.
     #[error(
-        "the leader's term is {current}, not {wanted}; the command was not applied, look at the state again"
+        "the leader's term is {current}, not {wanted}; the command was not applied, read the \
+         state again"
     )]
     OtherTerm {
-        /// The term that was asked for.
+        /// The requested term.
         wanted: u64,
-        /// The leader's.
+        /// The leader's current term.
         current: u64,
     },
-    /// The group does not know this session, or has forgotten it because others were used since. This attempt was not
-    /// applied; whether an earlier one was can't be told any more.
+    /// The session was never registered, or was evicted in favor of more recently used ones. This
+    /// attempt was not applied, and the outcome of earlier attempts can no longer be determined.
     #[error(
-        "session {session} has expired or was never registered; this attempt was not applied, register another"
+        "session {session} has expired or was never registered; this attempt was not applied, \
+         register a new session"
     )]
     SessionExpired {
-        /// The session.
+        /// The session id.
         session: u64,
     },
-    /// The client has said that it knows the outcome, or the session has had too many open commands since: the response
-    /// is not kept any more. This attempt was not applied; an earlier one may have been.
+    /// The cached response has been discarded, because the client acknowledged it or the session
+    /// has had too many pending commands since. This attempt was not applied; an earlier one may
+    /// have been.
     #[error(
-        "command {number} of the session is settled, its response is not kept any more; this attempt was not applied"
+        "the response to command {number} of the session is no longer cached; this attempt was \
+         not applied"
     )]
     Settled {
-        /// The command's number.
+        /// The command's sequence number.
         number: u64,
     },
-    /// An earlier attempt with this number had other bytes, so this attempt was not applied. A
-    /// retry must encode identically, which a rebuilt `HashMap` does not.
+    /// An earlier attempt with this sequence number had different bytes, so this attempt was not
+    /// applied. A retry must encode identically, which a rebuilt `HashMap` does not.
     #[error(
-        "number {number} of the session stands for another command; this one was not applied, give it its own"
+        "sequence number {number} was already used for a different command; this command was not \
+         applied, use a new number"
     )]
     NumberTaken {
-        /// The number.
+        /// The command's sequence number.
         number: u64,
     },
-    /// The state machines failed at this command, and an operator has skipped it. No attempt at it was applied.
+    /// The command made the state machines fail, and an operator has skipped it. No attempt was
+    /// applied.
     #[error(
-        "the replicas failed at this command, and it was skipped; it was not applied, don't propose it again"
+        "the command was skipped because it made the replicas fail; it was not applied, do not \
+         propose it again"
     )]
     Skipped,
-    /// The state machine does not say how to keep responses. Nothing was proposed.
+    /// The state machine has no response encoding, which sessions require. Nothing was proposed.
     #[error(
-        "the state machine has no `RESPONSE_ENCODING`, so that retries could not be answered; nothing was proposed"
+        "sessions require the state machine to define `RESPONSE_ENCODING`; nothing was proposed"
     )]
     NoSessions,
     /// The replica has stopped. Nothing was proposed.
-    #[error("the replica has stopped; nothing was proposed, its status says why")]
+    #[error("the replica has stopped; nothing was proposed, see its status for the reason")]
     Stopped,
     /// The replica is repairing corrupt data. Nothing was proposed.
     #[error("the replica is repairing corrupt data; nothing was proposed, try another replica")]
     Repairing,
-    /// It may have been applied, or may yet be. Look at the state before proposing it again. The loss of a leader is no cause for
-    /// this: the replica then finds the outcome in the log.
+    /// The command may have been applied, or may still be. Check the state before proposing it
+    /// again.
+    ///
+    /// A leader failure alone does not cause this error, because the replica then finds the outcome
+    /// in the log.
     #[error(
-        "the outcome is unknown, because {0}: the command may have been applied, or may yet be"
+        "the outcome is unknown, because {0}: the command may have been applied, or may still be"
     )]
     Unknown(UnknownCause),
 }
 
-/// Why a replica can't tell the outcome of a proposal (rule 9).
+/// The reason why a replica cannot determine the outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnknownCause {
     /// The proposal timed out after it was sent to a leader.
     TimeLimit,
     /// The replica lagged, and received a snapshot instead of the entries that show the outcome.
     Snapshot,
-    /// The replica that took the proposal has stopped.
+    /// The replica that received the proposal has stopped.
     Stopped,
 }
 
 impl std::fmt::Display for UnknownCause {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::TimeLimit => "its time is over",
-            Self::Snapshot => "a snapshot took the place of the entries",
+            Self::TimeLimit => "the proposal timed out",
+            Self::Snapshot => "a snapshot replaced the entries",
             Self::Stopped => "the replica has stopped",
         })
     }
 }
 
 impl ProposeError {
-    /// Whether the command may have been applied in spite of the error.
+    /// Returns `true` if the command may have been applied despite the error.
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_))
     }
 
-    /// The error for a replica without a leader.
+    /// Returns the error for a replica that has no leader.
     pub(crate) fn no_leader(refused: Option<&Refused>) -> Self {
         refused.cloned().map_or(Self::NoLeader, Self::Refused)
     }

@@ -1,4 +1,4 @@
-//! The errors of a start.
+//! The error type for startup.
 
 use std::path::PathBuf;
 use std::{fmt, io};
@@ -8,101 +8,108 @@ use thiserror::Error;
 
 use super::{CORRUPTION_HINT, StopReason, StorageError};
 
-/// Why a replica could not start. `Debug` shows the same text: that is what people see when `main` returns the error.
+/// An error returned when a replica fails to start.
+///
+/// `Debug` prints the same text as `Display`, so that the message is readable when `main` returns
+/// the error.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The members don't include this replica.
+    /// The initial members do not include this replica.
     #[error(
-        "replica {id} is not among the members; `join` the group if it runs already, or add it to the `members` of a new one"
+        "replica {id} is not among the members; use `join` for an existing cluster, or add it to \
+         the `members` of a new one"
     )]
     NotAMember {
-        /// The replica.
+        /// The id of this replica.
         id: ReplicaId,
     },
-    /// A member is named twice, or has no valid id.
+    /// A member id is zero or appears twice.
     #[error(
-        "member {id} is named twice or is not above zero; every replica needs an id of its own"
+        "member id {id} is zero or appears twice; each replica needs a unique, positive id"
     )]
     BadMember {
-        /// The member.
+        /// The id of the member.
         id: ReplicaId,
     },
-    /// Other members could not reach a member at its address.
+    /// A member's address is invalid, or is shared with another member.
     #[error(
-        "member {id} can't be reached at {address:?}; give it a host:port that no other member has"
+        "member {id} has an invalid address {address:?}; use a host:port that no other member has"
     )]
     BadAddress {
-        /// The member.
+        /// The id of the member.
         id: ReplicaId,
-        /// The address given for it.
+        /// The invalid address.
         address: String,
     },
     /// All members are witnesses.
     #[error(
-        "all members are witnesses, and nobody could lead; leave one out of `BootstrapOptions::witnesses`, better two"
+        "all members are witnesses, so none can become leader; leave at least one, preferably \
+         two, out of `BootstrapOptions::witnesses`"
     )]
     NobodyToLead,
-    /// The group has this replica for a witness, and it was started with a state machine.
+    /// This replica is a witness in the membership, but was started with a state machine.
     #[error(
-        "replica {id} is a witness of its group, without a state machine; start it with `start_witness`"
+        "replica {id} is a witness and cannot have a state machine; start it with `start_witness`"
     )]
     IsWitness {
-        /// The replica.
+        /// The id of this replica.
         id: ReplicaId,
     },
-    /// The group has this replica for a full one, and it was started as a witness.
+    /// This replica is a full replica in the membership, but was started as a witness.
     #[error(
-        "replica {id} is no witness of its group; start it with its state machine, or name it in `BootstrapOptions::witnesses` on every \
-         replica of a new group"
+        "replica {id} is not a witness; start it with its state machine, or list it in \
+         `BootstrapOptions::witnesses` on every replica of a new cluster"
     )]
     NoWitness {
-        /// The replica.
+        /// The id of this replica.
         id: ReplicaId,
     },
-    /// None of the members of the group to join has answered.
+    /// No member of the cluster responded to the join request.
     #[error(
-        "no member of the group to join has answered: {0}; give the address at which a running member hears the others"
+        "no member responded to the join request: {0}; specify the peer address of a running \
+         member"
     )]
     NobodyToJoin(String),
     /// A joining replica has neither an address nor an entry in the members.
-    #[error("nobody could reach replica {id}; give its own host:port with `address`")]
+    #[error("replica {id} has no address; set its host:port with `address`")]
     NoAddress {
-        /// The replica.
+        /// The id of this replica.
         id: ReplicaId,
     },
-    /// The group to join has not accepted this replica.
-    #[error("the replica at {at} does not let this one join: {reason}")]
+    /// The cluster rejected the join request.
+    #[error("the replica at {at} rejected the join request: {reason}")]
     NotAccepted {
-        /// The address that was asked.
+        /// The address that the request was sent to.
         at: String,
-        /// The reason that the group gives.
+        /// The reason that the cluster reported.
         reason: String,
     },
-    /// The algorithm refuses the configuration.
+    /// The Raft configuration is invalid.
     #[error("{0}")]
     Config(ConfigError),
-    /// The replica has found that a leader lacks entries that are committed here.
+    /// An earlier run found that the leader is missing entries that this replica has committed.
     #[error("{}", StopReason::GroupLostEntries { at: *at })]
     GroupLostEntries {
         /// The position at which the leader's log differs.
         at: Position,
     },
-    /// The storage can't be opened or used.
+    /// The storage cannot be opened or used.
     #[error("{0}{hint}", hint = hint(.0))]
     Storage(#[from] StorageError),
-    /// The cluster can't be reached: the port is in use, say.
-    #[error("the cluster could not be started: {0}")]
+    /// The transport failed to start, for example because the port is in use.
+    #[error("cannot start the transport: {0}")]
     Cluster(io::Error),
-    /// A [`Storage`](crate::storage::Storage) of your own, or damage to its data, has given a state that can't be.
+    /// The stored state is inconsistent, because of a bug in a custom
+    /// [`Storage`](crate::storage::Storage) or because its data is corrupt.
     #[error(
-        "the storage contradicts itself: `{part}` {problem}; correct `Storage::open`, or replace this replica if its data is \
-         damaged"
+        "the storage is inconsistent: `{part}` {problem}; fix `Storage::open`, or replace this \
+         replica if its data is corrupt"
     )]
     Contradiction {
-        /// The part of [`Opened`](crate::storage::Opened), as its fields are called.
+        /// The name of the inconsistent field of [`Opened`](crate::storage::Opened).
         part: &'static str,
-        /// Its problem.
+        /// A description of the inconsistency.
         problem: &'static str,
     },
     /// The replica's data, or the cluster that it joins, is at a version that this binary does not
@@ -122,9 +129,9 @@ pub enum StartError {
     Machine(io::Error),
     /// The snapshot or state that the log continues from is missing or corrupt.
     #[error(
-        "{0}; while another member has the state, it heals by itself, or else remove this replica from \
-         its group, move its data aside and add it anew; otherwise keep all directories, and recover \
-         the group or restore a backup"
+        "{0}; if another member has the state, self-healing repairs this replica, or you can \
+         remove it from the cluster, move its data aside and add it as a new member; otherwise \
+         keep all data directories, and recover the cluster or restore a backup"
     )]
     Damaged(String),
     /// The state of a durable state machine is corrupt, and was not repaired.
@@ -135,7 +142,8 @@ pub enum StartError {
     NoDataDir,
     /// The data directory used to be a mounted volume, and is not mounted now.
     #[error(
-        "{} was a mounted volume, and is none now; mount it and start again, or delete {} if the volume is gone for good",
+        "{} used to be a mounted volume, but is not mounted now; mount it and restart, or delete \
+         {} if the volume is permanently lost",
         dir.display(), member_file.display()
     )]
     NotMounted {
@@ -146,8 +154,9 @@ pub enum StartError {
     },
     /// The data directory is empty, but it belonged to a member of a cluster that is unreachable.
     #[error(
-        "the data directory is empty, but member {id} of cluster {cluster:016x} has lived here, and no other member answers; start \
-         again when one is up, or delete {} to begin a new, empty group", member_file.display()
+        "the data directory is empty, but it belonged to member {id} of cluster {cluster:016x}, \
+         and no other member is reachable; restart when one is up, or delete {} to bootstrap a \
+         new, empty cluster", member_file.display()
     )]
     FormerMember {
         /// The former member.
@@ -162,14 +171,15 @@ pub enum StartError {
     UnreadableMemberFile {
         /// The file.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A thread could not be started.
-    #[error("a thread could not be started: {0}")]
+    /// A thread could not be spawned.
+    #[error("cannot spawn a thread: {0}")]
     Thread(io::Error),
-    /// A default part is needed that this build left out.
-    #[error("this build has no {0}; enable that feature, or give the builder one of your own")]
+    /// A default component is required, but its Cargo feature is disabled.
+    #[error("this build has no {0}; enable that feature, or pass a custom implementation to the \
+         builder")]
     LeftOut(&'static str),
 }
 

@@ -1,4 +1,4 @@
-//! Events in words, with advice where there is something to do.
+//! Log messages for events, with a hint where the operator can act.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -16,16 +16,16 @@ impl Display for Event {
             Self::Members(membership) => {
                 let members = membership.members.iter().map(described);
                 let members = members.collect::<Vec<_>>().join(", ");
-                write!(f, "knows the group's members now: {members}")
+                write!(f, "updated the membership: {members}")
             }
-            Self::SnapshotTaken(at) => write!(f, "has saved a snapshot of the state at {at}"),
-            Self::SnapshotSent(to) => write!(f, "has sent a snapshot to {to}"),
+            Self::SnapshotTaken(at) => write!(f, "saved a snapshot at {at}"),
+            Self::SnapshotSent(to) => write!(f, "sent a snapshot to {to}"),
             Self::SnapshotReceived(from, at) => {
-                write!(f, "has a snapshot of the state at {at} from {from}")
+                write!(f, "received a snapshot at {at} from {from}")
             }
             Self::DiskFull => f.write_str(
-                "the log can't grow: the disk is full, or this process has too many open files (`ulimit -n`); nothing is \
-                 proposed until it can",
+                "the log cannot grow: the disk is full, or the process has too many open files \
+                 (`ulimit -n`); proposals are paused until this is resolved",
             ),
             Self::DiskFree => f.write_str("the log can grow again"),
             Self::ApplyStalled { applied, duration, successor } => write!(f,
@@ -34,12 +34,12 @@ impl Display for Event {
 Self::Healing(repair) => healing(repair, f),
             Self::Warning(text) => f.write_str(text),
             Self::Stage(stage, time) => write!(f, "{stage:?}: a batch of writes took {time:.1?}"),
-            Self::Flushed(time) => write!(f, "has flushed its log in {time:.1?}"),
-            Self::RoundTrip(to, time) => write!(f, "{to} has answered after {time:.1?}"),
-            Self::Sent(to, bytes) => write!(f, "has sent {bytes} bytes to {to}"),
-            Self::Received(from, bytes) => write!(f, "has {bytes} bytes from {from}"),
-            Self::Unreachable(to) => write!(f, "can't reach {to}"),
-            Self::Stopped(reason) => write!(f, "the replica stops: {reason}"),
+            Self::Flushed(time) => write!(f, "synced the log in {time:.1?}"),
+            Self::RoundTrip(to, time) => write!(f, "round trip to {to} took {time:.1?}"),
+            Self::Sent(to, bytes) => write!(f, "sent {bytes} bytes to {to}"),
+            Self::Received(from, bytes) => write!(f, "received {bytes} bytes from {from}"),
+            Self::Unreachable(to) => write!(f, "cannot reach {to}"),
+            Self::Stopped(reason) => write!(f, "the replica is stopping: {reason}"),
         }
     }
 }
@@ -49,24 +49,24 @@ fn healing(repair: &Repair, f: &mut Formatter<'_>) -> fmt::Result {
     match repair.ended {
         Some(ended) => {
             let time = ended.duration_since(repair.began).unwrap_or_default();
-            write!(f, "is whole again after {time:.1?}: {cause}")?;
+            write!(f, "repair finished after {time:.1?}: {cause}")?;
         }
-        None => write!(f, "heals, and waits for the other members: {cause}")?,
+        None => write!(f, "repair started, waiting for the other members: {cause}")?,
     }
     match &repair.old_data {
-        Some(folder) if folder.exists() => write!(f, "; its old data is in {}", folder.display()),
+        Some(folder) if folder.exists() => write!(f, "; the old data is in {}", folder.display()),
         _ => Ok(()),
     }
 }
 
-/// Returns the member's id, and what it is other than a voter.
+/// Returns the member's id, followed by its role unless it is a plain voter.
 fn described(member: &Member) -> String {
     let id = member.id;
     match (member.role, member.next_role) {
-        (_, None) => format!("{id} (leaves)"),
+        (_, None) => format!("{id} (leaving)"),
         (Some(Role::Voter), Some(Role::Voter)) => id.to_string(),
-        (_, Some(Role::Voter)) => format!("{id} (gets its vote)"),
-        (_, Some(Role::Learner)) => format!("{id} (learns)"),
+        (_, Some(Role::Voter)) => format!("{id} (becoming a voter)"),
+        (_, Some(Role::Learner)) => format!("{id} (learner)"),
     }
 }
 
@@ -77,112 +77,123 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
             leader,
             state,
         } => match (state, leader) {
-            (State::Leader, _) => write!(f, "leads in term {term}"),
-            (State::Follower, Some(leader)) => write!(f, "follows {leader} in term {term}"),
-            (State::Follower, None) => write!(f, "has no leader in term {term}"),
+            (State::Leader, _) => write!(f, "became leader in term {term}"),
+            (State::Follower, Some(leader)) => write!(f, "became a follower of {leader} in term {term}"),
+            (State::Follower, None) => write!(f, "no leader in term {term}"),
             (State::PreCandidate, _) => {
-                write!(f, "asks whether it would be elected after term {term}")
+                write!(f, "requested pre-votes after term {term}")
             }
-            (State::Candidate, _) => write!(f, "asks for votes in term {term}"),
+            (State::Candidate, _) => write!(f, "requested votes in term {term}"),
         },
         RaftEvent::Campaigns(Campaign::Silence(Some(leader), time)) => {
-            write!(f, "campaigns: the leader, {leader}, was silent for {time:.1?}")
+            write!(f, "started an election: no message from leader {leader} for {time:.1?}")
         }
         RaftEvent::Campaigns(Campaign::Silence(None, time)) => {
-            write!(f, "campaigns: no leader was heard for {time:.1?}")
+            write!(f, "started an election: no leader for {time:.1?}")
         }
         RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
-            write!(f, "campaigns: {leader} transfers leadership to it")
+            write!(f, "started an election: leadership transfer from {leader}")
         }
         RaftEvent::VoteRefused(candidate, reason) => vote_refused(*candidate, *reason, f),
         RaftEvent::SteppedDown(reason) => f.write_str(match reason {
             StepDown::Transferred(to) => {
-                return write!(f, "stepped down: {to} takes over, as asked");
+                return write!(f, "stepped down: transferred leadership to {to}");
             }
             StepDown::HigherTerm(by) => {
                 return write!(
                     f,
-                    "stepped down: there was an election without it, says {by}"
+                    "stepped down: received a higher term from {by}"
                 );
             }
-            StepDown::NoContact => "stepped down: no majority has answered for an election timeout",
+            StepDown::NoContact => "stepped down: no response from a majority for an election timeout",
             StepDown::SlowDisk => {
-                "stepped down: its disk is slower than a majority's by an election timeout"
+                "stepped down: the local disk lags a majority by an election timeout"
             }
             StepDown::NoProgress => {
-                "stepped down: it could neither commit nor hand over for five election timeouts"
+                "stepped down: could neither commit nor transfer leadership for five election \
+                 timeouts"
             }
-            StepDown::NotAVoter => "stepped down, being no voter any more",
+            StepDown::NotAVoter => "stepped down: no longer a voter",
             other => return write!(f, "stepped down: {other:?}"),
         }),
-        RaftEvent::Removed => f.write_str("was removed from the group"),
+        RaftEvent::Removed => f.write_str("was removed from the cluster"),
         RaftEvent::Replaced(version) => write!(
             f,
-            "the group knows this replica by another data directory (members {version}): this one was wiped or replaced; it \
-             neither votes nor leads until the group has renewed it"
+            "the membership (version {version}) records a different data directory for this \
+             replica, so this one was wiped or replaced; the replica cannot vote or lead until \
+             the cluster has re-admitted it"
         ),
         RaftEvent::Diverged(at) => write!(
             f,
-            "the leader has another entry at {at} than is committed here"
+            "the leader's log conflicts with the committed entry at {at}"
         ),
         RaftEvent::StaleStart => f.write_str(
-            "others have heard of a later start of this replica: the clock went back, or a second replica runs with a copy of \
-             its data directory; stop that one",
+            "peers have seen a later incarnation of this replica: either the clock went \
+             backwards, or a second process is running with a copy of the data directory and must \
+             be stopped",
         ),
-        RaftEvent::Matches(member) => write!(f, "the log of replica {member} matches as far as it goes"),
+        RaftEvent::Matches(member) => write!(f, "the log of replica {member} matches the leader's"),
         RaftEvent::LostEntries(member, at) => write!(
             f,
-            "replica {member} has lost entries up to {at} that it had acknowledged: its data directory was restored from an \
-             older copy, or its disk loses what it has flushed; the leader sends them again; replace this member"
+            "replica {member} has lost entries up to {at} that it had acknowledged: its data \
+             directory was restored from an older copy, or its disk loses synced writes; the \
+             leader is resending them, but you should replace this member"
         ),
         RaftEvent::WitnessMismatch => {
-            f.write_str("the group has it for a witness and it is none, or the other way round")
+            f.write_str("this replica is a witness in the membership but was started as a full \
+                 replica, or vice versa")
         }
         RaftEvent::Ignored(from, reason) => {
-            write!(f, "replica {from} is not listened to: {}", explain(*reason))
+            write!(f, "ignoring messages from replica {from}: {}", explain(*reason))
         }
         other => write!(f, "{other:?}"),
     }
 }
 
 fn vote_refused(candidate: ReplicaId, reason: VoteRefusal, f: &mut Formatter<'_>) -> fmt::Result {
-    write!(f, "refuses its vote to {candidate}: ")?;
+    write!(f, "rejected the vote request from {candidate}: ")?;
     match reason {
-        VoteRefusal::HasLeader(Some(leader)) => write!(f, "{leader} leads"),
-        VoteRefusal::HasLeader(None) => f.write_str("it has promised a leader to wait"),
+        VoteRefusal::HasLeader(Some(leader)) => write!(f, "{leader} is the leader"),
+        VoteRefusal::HasLeader(None) => f.write_str("a leader's lease may still be valid"),
         VoteRefusal::OldLog(last) => {
-            write!(f, "that one's log ends at {last}, and lacks newer entries")
+            write!(f, "the candidate's log is not up to date (it ends at {last})")
         }
-        VoteRefusal::OldTerm => f.write_str("that one's term is over"),
-        VoteRefusal::Voted(other) => write!(f, "it has voted for {other}"),
+        VoteRefusal::OldTerm => f.write_str("the candidate's term is stale"),
+        VoteRefusal::Voted(other) => write!(f, "already voted for {other}"),
         VoteRefusal::MayNotVote => {
-            f.write_str("the group may know this replica by another data directory")
+            f.write_str("the membership may record a different data directory for this replica")
         }
         other => write!(f, "{other:?}"),
     }
 }
 
-/// Returns what is wrong with a replica whose messages are ignored, and what to do.
+/// Returns the reason why a replica's messages are ignored, followed by a hint.
 pub(crate) fn explain(reason: IgnoreReason) -> &'static str {
     match reason {
         IgnoreReason::OtherRecipient => {
-            "its messages are for another replica, group or cluster; compare the members' addresses"
+            "its messages are addressed to a different replica or cluster; check the members' \
+             addresses"
         }
         IgnoreReason::SenderDirectoryId => {
-            "its data directory is not the one that the group knows; an empty one is renewed by itself, unless healing is off; \
-             otherwise remove it from the group, move its directory aside and add it anew"
+            "its data directory is not the one recorded in the membership; an empty directory is \
+             re-admitted automatically unless self-healing is off; otherwise remove it from the \
+             cluster, move its directory aside and add it as a new member"
         }
         IgnoreReason::RecipientDirectoryId => {
-            "it knows this replica by another data directory; an empty one is renewed by itself, unless healing is off; \
-             otherwise remove this replica from the group, move its directory aside and add it anew; if most members were wiped, \
-             that replica may have the only data: stop all, and recover the group from its directory"
+            "it has recorded another data directory for this replica; an empty directory is \
+             re-admitted automatically unless self-healing is off; otherwise remove this replica \
+             from the cluster, move its directory aside and add it as a new member; if most \
+             members were wiped, that replica may have the only copy of the data: stop all \
+             members, and recover the cluster from its directory"
         }
         IgnoreReason::FormerBoot => {
-            "its messages are from before its last start, or a second replica runs with a copy of its data directory: stop the copy"
+            "its messages are from an earlier incarnation, or a second process is running with a \
+             copy of its data directory and must be stopped"
         }
         IgnoreReason::DistantTerm => {
-            "its term is a million elections ahead, and this replica approaches it step by step; if nothing like that has \
-             happened here, somebody else sends messages in its name"
+            "its term is at least a million ahead, so this replica raises its own term in bounded \
+             steps; unless that many elections have taken place, another sender is impersonating \
+             it"
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Applies committed entries to the state machine: in order, in batches, off the path that answers heartbeats.
+//! Applies committed entries to the state machine in order and in batches, without blocking
+//! heartbeats.
 
 use crate::raw::Kind;
 use std::collections::VecDeque;
@@ -25,57 +26,61 @@ use crate::storage::{LogReader, SnapshotFiles};
 use crate::waiting::outcome::Waiter;
 use crate::waiting::reads::ReadTask;
 
-/// How many bytes of entries are read back from storage at once.
+/// The maximum size of one read from the log, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// Some state machines store their state themselves. After so many entries or bytes they are asked which index is stored,
-/// or earlier if snapshots are configured to be more frequent.
+/// The number of entries or bytes after which a durable state machine is polled for its durable
+/// index. A shorter snapshot interval takes precedence.
 const DURABLE_EVERY_COUNT: u64 = 1_000;
 const DURABLE_EVERY_BYTES: usize = 4 << 20;
 
-/// Owns the state machine. Nothing else changes it.
+/// The owner of the state machine, and the only component that modifies it.
 pub struct Applier<M: RawStateMachine> {
     state: Replicated<M>,
     config: ApplierConfig,
     reader: Arc<dyn LogReader>,
     snapshots: Arc<dyn SnapshotFiles>,
-    /// The last applied index, for other threads. It rises before those who waited for the entry are answered.
+    /// The last applied index, shared with other threads. It is updated before the entry's waiters
+    /// are answered.
     shown: Arc<AtomicU64>,
-    /// Entries and bytes applied since the last snapshot was taken, or the state machine was asked how far it is stored.
+    /// Entries and bytes applied since the last snapshot, or since the durable index was last
+    /// polled.
     since_count: u64,
     since_bytes: usize,
     saving: bool,
-    /// The users who asked for a snapshot, each with the index that it must reach.
+    /// Pending snapshot requests, each with the index that the snapshot must cover.
     asked: Vec<(u64, Answer<u64, ReadError>)>,
-    /// The newest saved snapshot. There is none if the state machine stores its state itself.
+    /// The newest saved snapshot. Always `None` for a durable state machine.
     newest: Option<Base>,
-    /// How many bytes of entries make the next snapshot due.
+    /// The size of applied entries that triggers the next snapshot, in bytes.
     due_bytes: usize,
-    /// The snapshot that was installed last, if the state machine stores its state itself. It is removed once the machine has
-    /// stored its index.
+    /// The index of the last snapshot installed into a durable state machine. The snapshot is
+    /// removed once that index is durable.
     received: Option<u64>,
-    /// The index at which the last snapshot was taken, or up to which a durable machine had stored its state. The log can be cut
-    /// behind a skipped entry once this has reached it.
+    /// The index of the last snapshot, or the durable index of a durable state machine. A skipped
+    /// entry can be compacted once this has reached it.
     covered: u64,
     /// The index of the last snapshot that was installed since startup, or zero.
     installed: u64,
-    /// The reads that wait for a snapshot. Set while the next entries are no longer in the log, because a snapshot that
-    /// takes their place is about to be installed.
+    /// Reads that wait for a snapshot to be installed. `Some` while the next entries have been
+    /// compacted and the snapshot that replaces them is pending.
     until_install: Option<Vec<Box<dyn ReadTask<M>>>>,
     /// The versions that the engine last received.
     reported_versions: Versions,
-    /// Hears what fails.
+    /// Receives warnings about non-fatal failures.
     pub observer: Option<Observer>,
 }
 
-/// When snapshots are taken, and how many sessions are kept.
+/// The snapshot policy and the session limit.
 #[derive(Clone, Copy, Debug)]
 pub struct ApplierConfig {
-    /// After so many entries, whatever their size.
+    /// The number of entries after which a snapshot is taken, regardless of their size.
     pub snapshot_entries: u64,
-    /// Or when the entries since the last one are larger than that one. These are the least and the greatest size for that, in
-    /// bytes. So a large state is not written again for a few commands.
+    /// The minimum and maximum log growth that triggers a snapshot, in bytes. Within these limits,
+    /// the threshold is the size of the last snapshot, so that a large state is not rewritten after
+    /// a few commands.
     pub snapshot_bytes: (usize, usize),
-    /// Of more sessions than this, the one used least recently is forgotten. The same on every replica.
+    /// The maximum number of sessions, beyond which the least recently used one is evicted. It must
+    /// be the same on every replica.
     pub sessions_max: usize,
 }
 
@@ -89,58 +94,59 @@ impl Default for ApplierConfig {
     }
 }
 
-/// A piece of work for the applier, which does them in order.
+/// A task for the applier. Tasks run in order.
 pub enum ApplyWork<M: RawStateMachine> {
     /// Apply entries.
     Batch(Batch<M::Response>),
-    /// Replace the state by the snapshot at this base.
+    /// Replace the state with the given snapshot.
     Install(Base),
-    /// Serve a read of the state as it is now.
+    /// Serve a read from the current state.
     Read(Box<dyn ReadTask<M>>),
-    /// Answer a question to this leader.
+    /// Answer a leader query.
     Question(Question),
-    /// Find a snapshot for a follower, or make one.
+    /// Find or create a snapshot for a follower.
     Source(SourceWanted),
-    /// Find a snapshot for a member that fetches it before its start. Dropping the sender says that there is none.
+    /// Find or create a snapshot for a member that fetches it before startup. The sender is dropped
+    /// if there is none.
     Fetch(SourceWanted, mpsc::Sender<Source<M::Snapshot>>),
-    /// A user wants a snapshot of all that is applied.
+    /// Take a snapshot of the applied state, at a user's request.
     Snapshot(Answer<u64, ReadError>),
-    /// A snapshot was saved, or could not be: the next may be taken.
+    /// Report the result of saving a snapshot, which allows the next one to be taken.
     Saved(Result<Base, Arc<str>>),
-    /// A user wants entries, or a view of the state.
+    /// Export entries or a view of the state.
     Export(Export<M>),
 }
 
-/// Takes entries or a view from the applier, and answers its user.
+/// A callback that reads entries or a view from the applier, and answers the request.
 pub type Export<M> = Box<dyn FnOnce(&Applier<M>) + Send>;
 
-/// Waiting users, each with the index of its entry, in rising order.
+/// Waiters and the indices of their entries, in ascending order.
 pub type Waiting<R> = VecDeque<(u64, Waiter<R>)>;
 
-/// Entries to apply, and the users who wait for them.
+/// Entries to apply, and their waiters.
 pub struct Batch<R> {
     /// The entries.
     pub apply: Apply,
-    /// The users who wait for them.
+    /// The waiters for these entries.
     pub waiters: Waiting<R>,
 }
 
 /// The result of a batch or of an installed snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Applied {
-    /// All up to here is applied.
+    /// The last applied index.
     pub index: u64,
-    /// How many bytes of entries that were.
+    /// The size of the entries in this batch, in bytes.
     pub bytes: usize,
-    /// The last index that survives a crash, if a state machine that stores itself was asked.
+    /// The durable index, if a durable state machine was polled.
     pub durable: Option<u64>,
-    /// The free space where the log is, in bytes, if that is known.
+    /// The free space on the log's disk in bytes, if known.
     pub free_bytes: Option<u64>,
-    /// A digest of the state that the others are to be told.
+    /// A state digest to report to the other replicas.
     pub digest_report: Option<DigestReport>,
-    /// Whether the replicas have anything to compare.
+    /// Whether a digest comparison is due.
     pub is_comparison_due: bool,
-    /// When the state machine wants to be woken, in the group's time.
+    /// The cluster time at which the state machine's timer fires.
     pub wake_at: Option<u64>,
     /// The index of the last entry that was skipped, or zero.
     pub skipped: u64,
@@ -151,40 +157,40 @@ pub struct Applied {
 pub struct SourceWanted {
     /// The follower.
     pub to: ReplicaId,
-    /// Identifies the snapshot if it is made for this.
+    /// The id for the snapshot, if one has to be created.
     pub number: u64,
-    /// An earlier one is of no use.
+    /// The minimum index that the snapshot must cover.
     pub index_min: u64,
-    /// This one did not do.
+    /// A snapshot to avoid, because sending it failed.
     pub except: Option<Position>,
 }
 
-/// The results of a piece of work.
+/// The results of an applier task.
 pub struct Done<M: RawStateMachine> {
-    /// For the engine.
+    /// The progress report for the engine.
     pub applied: Option<Applied>,
     /// The remainder of an interrupted batch, which must run before any other work.
     pub rest: Option<ApplyWork<M>>,
     /// The versions, if they have changed. The engine must receive them before `applied`.
     pub versions: Option<Versions>,
-    /// To be done elsewhere: it takes long.
+    /// A long-running job for another thread.
     pub job: Option<Job<M::Snapshot>>,
-    /// The follower for which no snapshot could be made.
+    /// The follower for which no snapshot could be created.
     pub source_failed: Option<ReplicaId>,
-    /// A question, and the state machine's answer.
+    /// A leader query and the state machine's answer.
     pub answered: Option<(Question, Bytes)>,
 }
 
-/// Something that takes long, and needs only a view of the state.
+/// A long-running job that only needs a view of the state.
 pub enum Job<V> {
-    /// Write a snapshot of the state at this base to storage.
+    /// Save a snapshot to storage.
     Save(Base, FullSnapshot<V>),
     /// Stream a snapshot to a follower.
     Serve(ReplicaId, Source<V>),
 }
 
 impl<M: RawStateMachine> Applier<M> {
-    /// The applier of this state. `newest` is the newest snapshot among `snapshots`.
+    /// Creates an applier for `state`. `newest` is the newest snapshot in `snapshots`.
     pub fn new(
         state: Replicated<M>,
         config: ApplierConfig,
@@ -220,10 +226,11 @@ impl<M: RawStateMachine> Applier<M> {
         applier
     }
 
-    /// Does one piece of work, and answers who waited for it.
+    /// Runs one task and answers its waiters.
     ///
     /// # Errors
-    /// An error is the end of the replica: the applier must not be used again.
+    ///
+    /// Any error is fatal to the replica, and the applier must not be used again.
     pub fn run(&mut self, work: ApplyWork<M>) -> Result<Done<M>, StopReason> {
         self.run_until(work, &mut || false)
     }
@@ -233,7 +240,8 @@ impl<M: RawStateMachine> Applier<M> {
     /// returned.
     ///
     /// # Errors
-    /// As for [`run`](Self::run).
+    ///
+    /// See [`run`](Self::run).
     pub fn run_until(
         &mut self,
         work: ApplyWork<M>,
@@ -265,7 +273,8 @@ impl<M: RawStateMachine> Applier<M> {
                 Some(waiting) => waiting.push(task),
                 None => self.serve(task),
             },
-            // A leader has applied all that the question needs. If it lost its term meanwhile, nobody needs the answer.
+            // Only a former leader can be waiting for a snapshot, so the answer is no longer
+            // needed.
             ApplyWork::Question(_) if self.until_install.is_some() => {}
             ApplyWork::Question(question) => {
                 let answer = self.state.machine.answer(&question);
@@ -277,7 +286,7 @@ impl<M: RawStateMachine> Applier<M> {
             },
             ApplyWork::Fetch(wanted, found) => {
                 if let Some(source) = self.source(wanted) {
-                    // The member may have given up.
+                    // The member may have disconnected.
                     drop(found.send(source));
                 }
             }
@@ -292,7 +301,7 @@ impl<M: RawStateMachine> Applier<M> {
                     Err(cause) => self.refuse_snapshots(cause),
                 }
                 self.plan_next();
-                // The next may have been due for long: nothing else asks, if nothing more is applied.
+                // The next snapshot may already be due, and an idle replica would not check again.
                 done.job = self.snapshot_if_due();
             }
             ApplyWork::Export(export) => export(self),
@@ -304,11 +313,12 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(done)
     }
 
-    /// Applies and answers the work that is left when the replica stops, until `is_late` returns
-    /// `true`. It also ends at a snapshot that is not installed yet, because later work needs it.
+    /// Runs the tasks that remain at shutdown, until `is_late` returns `true`. It also stops at a
+    /// snapshot that is not installed yet, because later tasks depend on it.
     ///
     /// # Errors
-    /// As [`run`](Self::run).
+    ///
+    /// See [`run`](Self::run).
     pub fn finish(
         &mut self,
         works: impl IntoIterator<Item = ApplyWork<M>>,
@@ -326,32 +336,33 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(())
     }
 
-    /// The machine, for reads that need no order.
+    /// Returns the state machine, for reads that need no ordering.
     pub fn machine(&self) -> &M {
         &self.state.machine
     }
 
-    /// The last applied index, kept up to date.
+    /// Returns a shared handle to the last applied index.
     pub fn shown(&self) -> Arc<AtomicU64> {
         self.shown.clone()
     }
 
-    /// The last index at which a majority had the same digest as this replica, kept up to date. Zero means none.
+    /// Returns a shared handle to the last index at which this replica's digest matched a majority,
+    /// or zero if it never has.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.state.last_matching_digest()
     }
 
-    /// The cluster version, and the progress of an upgrade.
+    /// Returns the cluster version and the progress of an upgrade.
     pub fn versions(&self) -> &Versions {
         self.state.versions()
     }
 
-    /// The position of the last applied entry.
+    /// Returns the position of the last applied entry.
     pub fn applied(&self) -> Position {
         self.state.position()
     }
 
-    /// The entry whose commands the state machine is applying. After a panic, it is the one that has failed.
+    /// Returns the entry that is being applied. After a panic, this is the entry that caused it.
     pub fn applying(&self) -> Option<EntryId> {
         self.state.applying
     }
@@ -361,35 +372,35 @@ impl<M: RawStateMachine> Applier<M> {
         self.state.retry = Retry(Some(Box::new(pause)));
     }
 
-    /// Skips this entry when it comes.
+    /// Marks an entry to be skipped instead of applied.
     pub fn skip(&mut self, entry: EntryId) {
         self.state.to_skip.push(entry);
     }
 
-    /// Applies nothing until a snapshot is installed.
+    /// Pauses applying until a snapshot is installed.
     pub fn await_install(&mut self) {
         self.until_install = Some(Vec::new());
     }
 
-    /// Reads entries from `first` on, at least one, and none behind `last`.
+    /// Reads at least one entry of `first..=last`, starting at `first`.
     pub fn stored(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
         let entries = self.reader.entries(first, last, READ_BYTES_MAX)?;
         match entries.is_empty() {
             true => Err(StorageError::fatal(
-                "the log gave no entries where there must be some",
+                "the log returned no entries for a non-empty range",
             )),
             false => Ok(entries),
         }
     }
 
-    /// Reads applied entries from `first` on, and none behind `last`. There may be none.
+    /// Reads applied entries of `first..=last`, starting at `first`. The result may be empty.
     pub fn applied_entries(
         &self,
         first: u64,
         last: u64,
         bytes_max: usize,
     ) -> Result<Vec<LogEntry>, StorageError> {
-        // A skipped entry is about to leave the log. Whoever applied it would fail.
+        // A skipped entry is about to be compacted, and would crash any consumer that applied it.
         if first <= self.state.last_skipped() {
             return Err(StorageError::Compacted("an entry was skipped".into()));
         }
@@ -410,7 +421,7 @@ impl<M: RawStateMachine> Applier<M> {
         self.state.rejected.contains(&index)
     }
 
-    /// Returns a view of all that is applied.
+    /// Returns a view of the applied state.
     pub fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
         unless_panicking(|| self.state.snapshot())
     }
@@ -494,7 +505,7 @@ impl<M: RawStateMachine> Applier<M> {
                 .front()
                 .is_some_and(|(index, _)| *index == entry.position.index)
             {
-                let ended = ended.expect("users wait only for commands");
+                let ended = ended.expect("only proposals should have waiters");
                 answers.extend(waiters.pop_front().map(|waiter| (waiter, ended)));
             }
             has_yielded = should_yield();
@@ -538,8 +549,9 @@ impl<M: RawStateMachine> Applier<M> {
         })
     }
 
-    /// Returns a snapshot for another replica, or warns that there is none. Prefers a saved snapshot: other replicas have the same
-    /// bytes, and can continue a broken transfer.
+    /// Returns a snapshot for another replica, or logs a warning if none is available. A saved
+    /// snapshot is preferred, because other replicas have the same bytes and can resume an
+    /// interrupted transfer.
     pub fn source(&self, wanted: SourceWanted) -> Option<Source<M::Snapshot>> {
         let reaches = |at: Position| at.index >= wanted.index_min;
         let does = |base: &&Base| reaches(base.position) && Some(base.position) != wanted.except;
@@ -550,14 +562,14 @@ impl<M: RawStateMachine> Applier<M> {
                 Err(error) => {
                     let at = base.position;
                     self.warn(format!(
-                        "the snapshot of the state at {at} can't be read: {error}"
+                        "cannot read the snapshot at {at}: {error}"
                     ));
                 }
             }
         }
         let to = wanted.to;
         let warn = |error: &io::Error| {
-            self.warn(format!("no snapshot could be made for {to}: {error}"));
+            self.warn(format!("cannot create a snapshot for {to}: {error}"));
         };
         let view = unless_panicking(|| self.state.snapshot_for(to))
             .inspect_err(warn)
@@ -590,7 +602,8 @@ impl<M: RawStateMachine> Applier<M> {
         Some(durable)
     }
 
-    /// The snapshot of staged data has only its name. Once that data is the machine's state, nobody must take the snapshot for a copy.
+    /// Removes a received snapshot that only refers to staged data. Once that data has become the
+    /// live state, the snapshot must not be mistaken for a copy of it.
     fn remove_staged(&mut self) {
         if self.received.is_none() {
             return;
@@ -610,13 +623,13 @@ impl<M: RawStateMachine> Applier<M> {
         if self.received.take_if(|at| *at <= durable).is_some() {
             if let Err(error) = self.snapshots.remove_to(durable) {
                 self.warn(format!(
-                    "a received snapshot is of no more use, and can't be removed: {error}"
+                    "cannot remove an obsolete received snapshot: {error}"
                 ));
             }
         }
     }
 
-    /// Decides from the size of the newest snapshot when the next is due.
+    /// Sets the threshold for the next snapshot from the size of the newest one.
     fn plan_next(&mut self) {
         let newest = self.newest.as_ref();
         let stream = newest.and_then(|base| self.snapshots.open(base.position).ok());
@@ -645,7 +658,7 @@ impl<M: RawStateMachine> Applier<M> {
             Err(error) => {
                 let at = self.state.position();
                 self.warn(format!(
-                    "no snapshot of the state at {at} could be taken; the log grows on: {error}"
+                    "cannot take a snapshot at {at}, so the log keeps growing: {error}"
                 ));
                 self.refuse_snapshots(error.to_string().into());
                 None
@@ -655,7 +668,7 @@ impl<M: RawStateMachine> Applier<M> {
 }
 
 impl<M: RawStateMachine> Applier<M> {
-    /// Answers the users whose snapshot is there.
+    /// Answers the snapshot requests that the newest snapshot satisfies.
     fn answer_asked(&mut self) {
         let saved = self.newest.as_ref().map_or(0, |base| base.position.index);
         let asked = std::mem::take(&mut self.asked).into_iter();
@@ -688,7 +701,7 @@ pub(crate) fn part_of(apply: &Apply, range: RangeInclusive<u64>) -> Apply {
     }
 }
 
-/// Ends the waits for entries that a snapshot takes the place of.
+/// Fails the waiters of entries that a snapshot has replaced.
 fn covered_by_snapshot<R>(waiters: &mut Waiting<R>) {
     for (_, waiter) in waiters.drain(..) {
         waiter.fail(ProposeError::Unknown(UnknownCause::Snapshot));

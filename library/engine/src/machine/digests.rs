@@ -1,8 +1,10 @@
-//! Replicas compare digests of their state machines at one index (P58): a machine that is not deterministic, or memory
-//! that has failed, is found, and the replicas that differ from the rest stop.
+//! Detects diverged replicas by comparing state digests at the same index. This catches
+//! non-deterministic state machines and faulty memory. A replica that differs from the majority
+//! stops.
 //!
-//! The leader proposes to [take](DigestCommand::Take) one now and then. Each replica that applies this entry reports its
-//! digest, through the log again, so that all replicas judge by the same reports. A missing report is no agreement.
+//! The leader periodically proposes [`Take`](DigestCommand::Take). Each replica that applies this
+//! entry reports its digest through the log, so that all replicas evaluate the same reports. A
+//! missing report does not count as agreement.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +15,9 @@ use little_raft_core::{Membership, ReplicaId, codec_enum, codec_struct};
 /// The payload of an entry of kind [`EntryKind::Digest`](little_raft_core::EntryKind::Digest).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DigestCommand {
-    /// Take a digest of the state as it is at this entry.
+    /// Compute a digest of the state at this entry.
     Take,
-    /// A replica reports its digest.
+    /// The digest that a replica computed.
     Report(ReplicaId, DigestReport),
 }
 
@@ -36,14 +38,14 @@ codec_struct! {
     DigestReport { index, digest }
 }
 
-/// How often an unchanged state is compared until a majority agrees on it. Reports may be lost, and members may be down.
-/// After that an idle group writes nothing.
+/// The maximum number of comparisons of an unchanged state. Retries cover lost reports and
+/// unavailable members, and the limit keeps an idle cluster from writing forever.
 const ATTEMPTS: u32 = 3;
 
-/// The digests taken last.
+/// The state of the latest digest comparison.
 #[derive(Debug, Default)]
 pub struct Digests {
-    /// How many more times the present state is to be compared.
+    /// The number of comparisons left for the current state.
     attempts_left: u32,
     /// This replica's digest.
     ours: Option<DigestReport>,
@@ -53,36 +55,37 @@ pub struct Digests {
 }
 
 impl Digests {
-    /// The last index at which a majority had our digest, kept up to date; zero for none.
+    /// Returns a shared handle to the last index at which this replica's digest matched a majority,
+    /// or zero if it never has.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.last_matching_digest.clone()
     }
 
-    /// Something but digests was applied.
+    /// Records that an entry other than a digest command was applied.
     pub fn state_changed(&mut self) {
         self.attempts_left = ATTEMPTS;
     }
 
-    /// Whether there is anything to compare.
+    /// Returns whether a digest comparison is due.
     pub fn is_comparison_due(&self) -> bool {
         self.attempts_left > 0
     }
 
-    /// Notes that this replica has taken a digest.
+    /// Records this replica's digest, which starts a new comparison.
     pub fn take(&mut self, ours: DigestReport) {
         self.forget();
         self.attempts_left = self.attempts_left.saturating_sub(1);
         self.ours = Some(ours);
     }
 
-    /// The state has become another one by other means.
+    /// Discards the current comparison, for example because a snapshot has replaced the state.
     pub fn forget(&mut self) {
         self.ours = None;
         self.reported.clear();
     }
 
-    /// Counts the report of any replica. Returns whether a majority of these voters has another digest than this
-    /// replica.
+    /// Records a replica's report. Returns `true` if a majority of `voters` agrees on a digest that
+    /// differs from this replica's.
     pub fn has_differed(
         &mut self,
         by: ReplicaId,
@@ -98,14 +101,15 @@ impl Digests {
             self.last_matching_digest
                 .store(ours.index, Ordering::Release);
             if self.attempts_left < ATTEMPTS {
-                // Nothing has changed since it was taken.
+                // The state has not changed since the digest was taken.
                 self.attempts_left = 0;
             }
         }
         if ours.digest != theirs.digest {
             tracing::error!(
                 %by, index = ours.index,
-                "another replica's state is not ours: one of the two machines is not deterministic, or its memory is damaged"
+                "state digest differs from another replica's: the state machine is not \
+                 deterministic, or one of the hosts has faulty memory"
             );
         }
         ours.digest != theirs.digest && is_majority(theirs.digest)
@@ -134,7 +138,7 @@ mod tests {
         assert!(!digests.has_differed(ReplicaId(1), report(7, 1), &three));
         assert!(
             !digests.has_differed(ReplicaId(2), report(7, 9), &three),
-            "one of two each"
+            "a tie is not a divergence"
         );
         assert_eq!(digests.last_matching_digest().load(Ordering::Acquire), 0);
         assert!(!digests.has_differed(ReplicaId(3), report(7, 1), &three));
@@ -149,18 +153,18 @@ mod tests {
         let (three, mut digests) = (voters(3), Digests::default());
         assert!(
             !digests.has_differed(ReplicaId(2), report(7, 1), &three),
-            "we took none"
+            "this replica has no digest yet"
         );
         digests.take(report(8, 1));
         for by in [2, 3] {
             let late = digests.has_differed(ReplicaId(by), report(7, 2), &three);
-            assert!(!late, "it is of another index");
+            assert!(!late, "reports for another index should be ignored");
         }
         assert!(!digests.has_differed(ReplicaId(1), report(8, 1), &three));
         assert_eq!(
             digests.last_matching_digest().load(Ordering::Acquire),
             0,
-            "one of three"
+            "one report is not a majority"
         );
     }
 
@@ -181,14 +185,14 @@ mod tests {
         for by in [1, 2, 3] {
             digests.has_differed(ReplicaId(by), report(9, 1), &three);
         }
-        assert!(digests.is_comparison_due(), "they agree on an older state");
+        assert!(digests.is_comparison_due(), "the agreement is about an older state");
 
         let attempts = (10..).take_while(|index| {
             let is_due = digests.is_comparison_due();
             digests.take(report(*index, 1));
             is_due
         });
-        assert_eq!(attempts.count(), ATTEMPTS as usize, "nobody answers");
+        assert_eq!(attempts.count(), ATTEMPTS as usize, "attempts should be limited without reports");
     }
 
     #[test]

@@ -1,25 +1,28 @@
-//! The time that a leader writes into entries. State machines base timeouts on it, so it must not follow a wall clock that
-//! jumps.
+//! The cluster time, which the leader writes into entries. State machines use it for timeouts, so
+//! it must not follow jumps of the wall clock.
 
 use little_raft_core::Now;
 
-/// The group's time is drawn towards the wall clock by at most this part of the time that passes.
+/// Cluster time is slewed toward the wall clock by at most the elapsed time divided by this.
 const CORRECTION: u64 = 10;
-/// The wall clock has jumped if it has moved by so many nanoseconds more or less than the monotonic clock.
+/// The difference between elapsed wall-clock and monotonic time that counts as a jump, in
+/// nanoseconds.
 const JUMP: u64 = 1_000_000_000;
 
-/// The group's time. It goes at the pace of the monotonic clock.
+/// The cluster time, which advances at the rate of the monotonic clock.
 ///
-/// A replica begins with its wall clock. Followers take over the leader's time with its messages, so that the next leader goes on
-/// from there. Only if the whole group starts does the wall clock count as it is.
+/// A replica starts from its wall clock. Followers adopt the time in the leader's messages, so that
+/// the next leader continues from it. The wall clock therefore only takes effect directly when the
+/// whole cluster restarts.
 pub(crate) struct GroupClock {
-    /// The group's time, in nanoseconds since 1970, and both clocks when it was that time.
+    /// The cluster time in nanoseconds since the Unix epoch. `at` holds both local clocks at that
+    /// instant.
     time: u64,
     at: Now,
 }
 
 impl GroupClock {
-    /// The time goes on from that of the newest entry, if the wall clock is behind it.
+    /// Starts at the wall-clock time, or at the time of the newest entry if that is later.
     pub(crate) fn new(now: Now, newest: u64) -> Self {
         Self {
             time: now.wall.max(newest),
@@ -27,7 +30,7 @@ impl GroupClock {
         }
     }
 
-    /// Gives the present time, with the group's time in place of the wall clock.
+    /// Advances the clock, and returns `now` with cluster time in place of the wall clock.
     pub(crate) fn tick(&mut self, now: Now) -> Now {
         let passed = now.monotonic.saturating_sub(self.at.monotonic);
         if passed > 0 {
@@ -42,12 +45,12 @@ impl GroupClock {
         }
     }
 
-    /// How far the group's time is ahead of the monotonic clock, in nanoseconds.
+    /// Returns the offset of cluster time from the monotonic clock, in nanoseconds.
     pub(crate) fn ahead(&self) -> u64 {
         self.time.wrapping_sub(self.at.monotonic)
     }
 
-    /// Takes over the time of the leader.
+    /// Adopts the leader's time.
     pub(crate) fn follow(&mut self, leader: u64) {
         self.time = leader;
     }
@@ -55,13 +58,13 @@ impl GroupClock {
     fn notice_jump(&self, now: Now, passed: u64) {
         let expected = self.at.wall.saturating_add(passed);
         let jump = now.wall.abs_diff(expected);
-        // In a long pause, the two clocks may drift apart a little.
+        // Allow for drift between the two clocks over a long pause.
         if jump > JUMP + passed / 1_000 {
             let way = if now.wall > expected { "ahead" } else { "back" };
             let seconds = jump / 1_000_000_000;
             tracing::warn!(
-                "the wall clock has jumped {way} by {seconds} s; the times of commands follow slowly, by a tenth of the time \
-                 that passes"
+                "the wall clock has jumped {way} by {seconds} s; command timestamps will converge \
+                 at a tenth of the elapsed time"
             );
         }
     }
@@ -74,7 +77,8 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
     const HOUR: u64 = 3_600 * SECOND;
 
-    /// The group's time after each second, for a wall clock that is off by so much from the beginning on.
+    /// Returns the cluster time after each second, when the wall clock jumps by `offset` at the
+    /// start.
     fn times(offset: i64, seconds: u64) -> Vec<u64> {
         let begun = Now {
             monotonic: 5,
@@ -96,7 +100,7 @@ mod tests {
         assert_eq!(times(HOUR as i64, 3), [11, 22, 33].map(tenths));
         assert_eq!(times(-(HOUR as i64), 3), [9, 18, 27].map(tenths));
         let last = times(HOUR as i64, 11 * 3_600).pop();
-        assert_eq!(last, Some(12 * HOUR), "it gets there");
+        assert_eq!(last, Some(12 * HOUR), "the clock should converge");
     }
 
     #[test]
@@ -113,6 +117,6 @@ mod tests {
             wall: now.wall + 10 * SECOND,
         };
         let time = clock.tick(later).wall;
-        assert_eq!(time, 101 * HOUR + 9 * SECOND, "nor does it stand still");
+        assert_eq!(time, 101 * HOUR + 9 * SECOND, "the clock should keep advancing");
     }
 }

@@ -1,4 +1,4 @@
-//! The replicated state: the user's state machine, the sessions beside it, and the group's time.
+//! The replicated state: the user's state machine, the sessions and the cluster time.
 
 pub(crate) mod applier;
 pub(crate) mod digests;

@@ -1,4 +1,5 @@
-//! All that entries change, in the same way on every replica: the state machine, and what the library keeps beside it.
+//! The state that entries modify identically on every replica: the state machine and the library's
+//! own metadata.
 
 use crate::machine::sessions::library_state;
 use crate::raw::Kind;
@@ -23,24 +24,24 @@ use crate::session::Once;
 use crate::snapshots::pieces::{self, FullSnapshot};
 use crate::waiting::outcome::{Ended, Outcome};
 
-/// How many rejected session commands are remembered for subscribers.
+/// The maximum number of rejected session commands that are tracked for subscribers.
 const REJECTED_MAX: usize = 1 << 16;
 
 /// The replicated state.
 pub struct Replicated<M> {
-    /// The user's part.
+    /// The user's state machine.
     pub machine: M,
-    /// The position of the last applied entry, and the membership there.
+    /// The position of the last applied entry, and the membership at that position.
     at: Base,
     sessions: Sessions,
     sessions_max: usize,
     digests: Digests,
-    /// A digest that nobody was told of yet.
+    /// A digest that has not been reported yet.
     digest_report: Option<DigestReport>,
     is_durable: bool,
-    /// The entries that the group has decided to skip.
+    /// The entries that the cluster has agreed to skip.
     pub(super) to_skip: Vec<EntryId>,
-    /// The entry whose commands the machine is applying.
+    /// The entry that is being applied.
     pub(super) applying: Option<EntryId>,
     pub(super) retry: Retry,
     /// The indices of the latest session commands that were rejected since startup.
@@ -48,7 +49,7 @@ pub struct Replicated<M> {
 }
 
 impl<M: RawStateMachine> Replicated<M> {
-    /// The state at `at`, which keeps no more than `sessions_max` sessions.
+    /// Creates the state at `at`, limited to `sessions_max` sessions.
     pub fn new(machine: M, at: Base, sessions: Sessions, sessions_max: usize) -> Self {
         Self {
             is_durable: M::Kind::durable(&machine).is_some(),
@@ -65,32 +66,33 @@ impl<M: RawStateMachine> Replicated<M> {
         }
     }
 
-    /// The last index at which a majority had the same digest as this replica, kept up to date. Zero means none.
+    /// Returns a shared handle to the last index at which this replica's digest matched a majority,
+    /// or zero if it never has.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.digests.last_matching_digest()
     }
 
-    /// A digest of the state that the others are to be told.
+    /// Takes the digest that should be reported to the other replicas, if any.
     pub fn take_digest_report(&mut self) -> Option<DigestReport> {
         self.digest_report.take()
     }
 
-    /// Whether the replicas have anything to compare.
+    /// Returns whether a digest comparison is due.
     pub fn is_comparison_due(&self) -> bool {
         self.digests.is_comparison_due()
     }
 
-    /// The index of the last entry that was skipped, or zero.
+    /// Returns the index of the last skipped entry, or zero.
     pub fn last_skipped(&self) -> u64 {
         self.sessions.last_skipped()
     }
 
-    /// The time of the last command, in nanoseconds since 1970.
+    /// Returns the time of the last command, in nanoseconds since the Unix epoch.
     pub fn time(&self) -> u64 {
         self.sessions.time()
     }
 
-    /// The cluster version, and the progress of an upgrade.
+    /// Returns the cluster version and the progress of an upgrade.
     pub fn versions(&self) -> &Versions {
         &self.sessions.versions
     }
@@ -98,7 +100,8 @@ impl<M: RawStateMachine> Replicated<M> {
     /// Checks that this binary supports the cluster version.
     ///
     /// # Errors
-    /// If it is too old. The state must not be used then.
+    ///
+    /// Fails if the binary is too old, in which case the state must not be used.
     pub fn check_version(&self) -> Result<(), StopReason> {
         let cluster_version = self.versions().cluster();
         let binary_version = M::Kind::version(&self.machine);
@@ -111,38 +114,40 @@ impl<M: RawStateMachine> Replicated<M> {
         Ok(())
     }
 
-    /// The time of the state machine's timer, in nanoseconds since 1970.
+    /// Returns the time of the state machine's timer, in nanoseconds since the Unix epoch.
     pub fn wake_at(&self) -> Option<u64> {
         self.machine.wake_at().map(to_unix_nanos)
     }
 
-    /// Whether the machine keeps itself.
+    /// Returns whether the state machine persists its own state.
     pub fn is_durable(&self) -> bool {
         self.is_durable
     }
 
-    /// The position of the last applied entry.
+    /// Returns the position of the last applied entry.
     pub fn position(&self) -> Position {
         self.at.position
     }
 
-    /// The position of the last applied entry, and the membership there.
+    /// Returns the position of the last applied entry, and the membership at that position.
     pub fn base(&self) -> Base {
         self.at.clone()
     }
 
-    /// A view of all of it.
+    /// Returns a view of the whole state.
     ///
     /// # Errors
-    /// The machine's.
+    ///
+    /// Returns any error from the state machine.
     pub fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
         Ok(self.with_sessions(self.machine.snapshot()?))
     }
 
-    /// A view of all that this replica needs.
+    /// Returns a view of the state for sending to replica `to`.
     ///
     /// # Errors
-    /// The machine's.
+    ///
+    /// Returns any error from the state machine.
     pub fn snapshot_for(&self, to: ReplicaId) -> io::Result<FullSnapshot<M::Snapshot>> {
         Ok(self.with_sessions(M::Kind::snapshot_for(&self.machine, to)?))
     }
@@ -152,10 +157,11 @@ impl<M: RawStateMachine> Replicated<M> {
         FullSnapshot { sessions, view }
     }
 
-    /// For a durable machine: what was applied takes effect.
+    /// Commits the applied entries if the state machine is durable.
     ///
     /// # Errors
-    /// The machine's.
+    ///
+    /// Returns any error from the state machine.
     pub fn commit(&mut self) -> Result<(), StopReason> {
         if !self.is_durable {
             return Ok(());
@@ -167,14 +173,17 @@ impl<M: RawStateMachine> Replicated<M> {
         committed.map_err(write_failed)
     }
 
-    /// Rule 10: a snapshot is installed whole, and never rolls the state back. `open` is called
-    /// once for each attempt.
+    /// Installs a snapshot atomically, without ever moving the state backwards. `open` is called
+    /// once per attempt.
     ///
     /// # Errors
-    /// If the stream is damaged, and those of the machine. The state must not be used then.
+    ///
+    /// Fails if the snapshot is corrupt or the state machine fails. The state must not be used
+    /// afterwards.
     ///
     /// # Panics
-    /// If the snapshot is older than the state.
+    ///
+    /// Panics if the snapshot is older than the state.
     pub fn install<R: Read + Send + 'static>(
         &mut self,
         base: &Base,
@@ -183,7 +192,7 @@ impl<M: RawStateMachine> Replicated<M> {
         let (new, old) = (base.position, self.at.position);
         assert!(
             new.index >= old.index,
-            "a snapshot at {new} would roll back a machine at {old}"
+            "a snapshot at {new} would roll back a state machine at {old}"
         );
         // Only the state machine's errors are retried. Those of the storage keep their type.
         let restore = || match open() {
@@ -198,13 +207,16 @@ impl<M: RawStateMachine> Replicated<M> {
         self.commit()
     }
 
-    /// Applies the next entry. Nothing comes of one that nobody proposed.
+    /// Applies the next entry, and returns the outcome for its proposer, or `None` for an internal
+    /// entry.
     ///
     /// # Errors
-    /// If the entry is not what was proposed, or is of another version.
+    ///
+    /// Fails if the entry does not match its checksum, or needs a different version.
     ///
     /// # Panics
-    /// If it is not the next.
+    ///
+    /// Panics if the entry does not directly follow the last applied one.
     pub fn apply(&mut self, entry: &LogEntry) -> Result<Option<Ended<M::Response>>, StopReason> {
         let new = entry.position;
         assert!(
@@ -214,7 +226,8 @@ impl<M: RawStateMachine> Replicated<M> {
         );
         if crc32c::crc32c(&entry.payload) != entry.checksum {
             return Err(StopReason::Storage(
-                format!("the command at {new} is not what was proposed: its checksum differs; replace this replica's data from its peers").into(),
+                format!("the command at {new} does not match its checksum; replace this replica's \
+                     data from its peers").into(),
             ));
         }
         let decoded = self.sessions.versions.apply(entry);
@@ -242,7 +255,7 @@ impl<M: RawStateMachine> Replicated<M> {
             }
             EntryKind::Wake => {
                 let time = self.sessions.tell_time(entry.time);
-                // Another one may have come for the same time.
+                // An earlier wake entry may already have fired this timer.
                 if self.wake_at().is_some_and(|at| at <= time) {
                     let context = Context::at(new, time, self.versions().cluster());
                     self.machine.wake(&context);
@@ -278,7 +291,7 @@ impl<M: RawStateMachine> Replicated<M> {
         response.map_err(write_failed)
     }
 
-    /// Stops a replica that has applied an entry which the group skips.
+    /// Stops the replica if it has applied an entry that the cluster has decided to skip.
     fn check_skipped(&self, entry: &LogEntry) -> Result<(), StopReason> {
         let command = SkipCommand::from_bytes(entry.payload.clone());
         match command.map_err(|_| unreadable("skip", entry.position))? {
@@ -326,7 +339,8 @@ impl<M: RawStateMachine> Replicated<M> {
         }
     }
 
-    /// Thesis, section 6.3: the first attempt is applied, and a later one answered as the first was.
+    /// Applies the first attempt of a command, and answers retries with the cached response (thesis
+    /// §6.3).
     fn apply_once(
         &mut self,
         entry: &LogEntry,
@@ -361,7 +375,7 @@ impl<M: RawStateMachine> Replicated<M> {
     }
 }
 
-/// Returns the name that an entry's command has in its session.
+/// Returns the session key of an entry's command, if it has one.
 fn once_of(entry: &LogEntry) -> Option<Once> {
     match (
         entry.kind,
@@ -386,12 +400,12 @@ fn no_codec() -> StopReason {
 
 fn unreadable(what: &str, position: Position) -> StopReason {
     let text = format!(
-        "the {what} at {position} can't be read: it was written by a newer version, or is damaged"
+        "cannot decode the {what} at {position}: it is corrupt, or was written by a newer version"
     );
     StopReason::Storage(text.into())
 }
 
-/// Returns the stop reason for an error of `apply` or `commit`.
+/// Returns the stop reason for an error from `apply` or `commit`.
 fn write_failed(error: io::Error) -> StopReason {
     match is_not_corruption(&error) {
         true => machine_failed(error),
@@ -408,7 +422,7 @@ mod tests {
     use super::*;
     use crate::raw::Snapshot;
 
-    /// The time of the last command.
+    /// A state machine that stores the time of the last command.
     struct Clock(u64);
 
     use crate::{Context, encoding::Encoding, raw::InMemory};
@@ -443,7 +457,7 @@ mod tests {
         }
     }
 
-    /// A replica whose committed entries differ notices it by the terms.
+    /// Replicas use these terms to detect conflicting committed entries.
     #[test]
     fn a_snapshot_says_where_its_terms_began() {
         let mut state = Replicated::new(Clock(0), Base::default(), Sessions::default(), 1);
@@ -453,24 +467,25 @@ mod tests {
                 position,
                 ..command(0, 0)
             };
-            state.apply(&entry).expect("it is applied");
+            state.apply(&entry).expect("entry should apply");
         }
         assert_eq!(state.base().terms, [positions[0], positions[2]]);
     }
 
-    /// A leader whose log begins with a snapshot, and whose wall clock is behind, gives its entries earlier times.
+    /// A leader whose log starts with a snapshot and whose wall clock is slow can assign earlier
+    /// timestamps.
     #[test]
     fn time_never_goes_back_for_a_state_machine() {
         let new = || Replicated::new(Clock(0), Base::default(), Sessions::default(), 1);
         let (mut one, mut other) = (new(), new());
-        one.apply(&command(1, 900)).expect("it is applied");
+        one.apply(&command(1, 900)).expect("entry should apply");
         let (mut stream, view) = (Vec::new(), one.snapshot());
         let written = view.and_then(|mut view| view.write_to(&mut stream));
-        written.expect("it is in memory");
+        written.expect("writing to memory should succeed");
         let installed = other.install(&one.base(), || Ok(io::Cursor::new(stream.clone())));
-        installed.expect("it is whole");
+        installed.expect("snapshot should install");
         for replica in [&mut one, &mut other] {
-            replica.apply(&command(2, 500)).expect("it is applied");
+            replica.apply(&command(2, 500)).expect("entry should apply");
             assert_eq!(replica.machine.0, 900);
         }
     }

@@ -1,5 +1,6 @@
-//! Which commands were proposed under sessions, what they were answered, which entries were skipped, and how late it is: a part
-//! of the replicated state, the same on every replica at one index, and in every snapshot (P56).
+//! The library's part of the replicated state: sessions with their cached responses, skipped
+//! entries, and the current time. It is identical on every replica at a given index, and is
+//! included in every snapshot.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +12,20 @@ use crate::machine::versions::Versions;
 use crate::raw::LibraryState;
 use crate::session::Once;
 
-/// How many responses are kept of one session.
+/// The maximum number of cached responses per session.
 const ANSWERED_MAX: usize = 1_024;
-/// How many bytes of responses are kept of all: a durable machine stores them with every batch.
+/// The maximum total size of cached responses. It is small because a durable state machine stores
+/// them with every batch.
 const BYTES_MAX: usize = 1 << 20;
-/// How many bytes each response counts for beside its own.
+/// The overhead that is counted for each response, in bytes.
 const OVERHEAD_BYTES: usize = 16;
 
 /// The payload of an entry of kind [`EntryKind::Session`](little_raft_core::EntryKind::Session).
 #[derive(Debug, PartialEq, Eq)]
 pub enum SessionCommand {
-    /// A session begins; it is named by the entry's index.
+    /// Registers a session, whose id is the entry's index.
     Register,
-    /// Applies the command of a session, exactly once.
+    /// Applies a session's command exactly once.
     Once(Once, Bytes),
 }
 
@@ -31,16 +33,17 @@ codec_enum! {
     SessionCommand as "session command" { Register = 0, Once(once, payload) = 1 }
 }
 
-/// All sessions of a group.
+/// All sessions of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sessions {
     by_id: BTreeMap<u64, Known>,
-    /// The index at which each was used last, and its id: whoever comes first is forgotten first.
+    /// Session ids by the index of their last use, for LRU eviction.
     by_use: BTreeMap<u64, u64>,
     bytes: usize,
-    /// The latest time that an entry had.
+    /// The latest entry timestamp.
     time: u64,
-    /// The entries that were skipped, in the order of the log. Each needs an operator's command, so they are few.
+    /// The skipped entries, in log order. There are few, because each requires an operator's
+    /// action.
     skipped: Vec<Skipped>,
     /// The cluster version.
     pub versions: Versions,
@@ -49,40 +52,42 @@ pub struct Sessions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Skipped {
     index: u64,
-    /// The name of the entry's command, if it was proposed under a session.
+    /// The session key of the entry's command, if it has one.
     once: Option<Once>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Known {
     used: u64,
-    /// Responses of lower numbers are not kept any more.
+    /// Responses with lower sequence numbers have been discarded.
     settled: u64,
     answered: BTreeMap<u64, Answered>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Answered {
-    /// Of the command, to tell a retry from another command under the same number.
+    /// The command's checksum, which distinguishes a retry from a different command with the same
+    /// number.
     checksum: u32,
     /// `None` if the response could not be encoded.
     response: Option<Bytes>,
 }
 
 impl Sessions {
-    /// The time of the next entry, which says `time`: no earlier than that of any before. A leader whose log begins with a
-    /// snapshot does not know them.
+    /// Advances the time to an entry's timestamp, and returns the result. The time never decreases,
+    /// even if a leader whose log starts with a snapshot has assigned an earlier timestamp.
     pub fn tell_time(&mut self, time: u64) -> u64 {
         self.time = self.time.max(time);
         self.time
     }
 
-    /// The latest time that an entry had.
+    /// Returns the latest entry timestamp.
     pub fn time(&self) -> u64 {
         self.time
     }
 
-    /// A session begins at `index`. Of more than `most`, the one used least recently is forgotten.
+    /// Registers a session at `index`. Beyond `most` sessions, the least recently used one is
+    /// evicted.
     pub fn register(&mut self, index: u64, most: usize) {
         let known = Known {
             used: index,
@@ -95,26 +100,28 @@ impl Sessions {
         }
     }
 
-    /// Notes that the entry at `index` is skipped. Further attempts at its command are refused.
+    /// Records that the entry at `index` is skipped. Retries of its command are rejected.
     pub fn skip(&mut self, index: u64, once: Option<Once>) {
         self.skipped.push(Skipped { index, once });
     }
 
-    /// Whether the entry at `index` was skipped.
+    /// Returns whether the entry at `index` was skipped.
     pub fn has_skipped(&self, index: u64) -> bool {
         self.skipped.iter().any(|skipped| skipped.index == index)
     }
 
-    /// The index of the last entry that was skipped, or zero.
+    /// Returns the index of the last skipped entry, or zero.
     pub fn last_skipped(&self) -> u64 {
         self.skipped.last().map_or(0, |skipped| skipped.index)
     }
 
-    /// An attempt at a command, by the entry at `index`: the first attempt's response, or none if this is the first.
+    /// Records an attempt at a command by the entry at `index`. Returns the cached response for a
+    /// retry, or `None` for the first attempt.
     ///
     /// # Errors
-    /// If the session, or its number, is not known any more or is taken by another command, or if the command was skipped.
-    /// Nothing may be applied then.
+    ///
+    /// Fails if the session or the response has been evicted, the sequence number belongs to a
+    /// different command, or the command was skipped. The command must not be applied in that case.
     pub fn attempt(
         &mut self,
         index: u64,
@@ -134,7 +141,7 @@ impl Sessions {
         self.by_use.insert(index, session);
         known.used = index;
         self.bytes -= known.settle(once.settled);
-        // The last number has none after it, and could never be settled.
+        // `u64::MAX` has no successor, so it could never be settled.
         if number < known.settled || number == u64::MAX {
             return Err(ProposeError::Settled { number });
         }
@@ -146,13 +153,14 @@ impl Sessions {
         }
     }
 
-    /// Keeps the response to a first attempt, which was applied just now.
+    /// Caches the response to a first attempt that has just been applied.
     ///
     /// # Panics
-    /// If the session is not known: [`attempt`](Self::attempt) has found it.
+    ///
+    /// Panics if the session does not exist. Call [`attempt`](Self::attempt) first.
     pub fn answered(&mut self, once: Once, checksum: u32, response: Option<Bytes>) {
         let known = self.by_id.get_mut(&once.session);
-        let known = known.expect("a session in use is known");
+        let known = known.expect("session should exist after `attempt`");
         let answered = Answered { checksum, response };
         self.bytes += answered.bytes();
         known.answered.insert(once.number, answered);
@@ -180,7 +188,7 @@ impl Known {
         self.answered.values().map(Answered::bytes).sum()
     }
 
-    /// Forgets the responses below this number; says how many bytes they were.
+    /// Discards the responses below `number`, and returns their size in bytes.
     fn settle(&mut self, number: u64) -> usize {
         self.settled = self.settled.max(number);
         let kept = self.answered.split_off(&self.settled);
@@ -250,7 +258,7 @@ impl LibraryState {
 mod tests {
     use super::*;
 
-    /// How many sessions these tests keep.
+    /// The session limit in these tests.
     const MOST: usize = 4;
 
     fn once(session: u64, number: u64, settled: u64) -> Once {
@@ -261,7 +269,7 @@ mod tests {
         }
     }
 
-    /// As the applier does it: the response, if it is or was applied.
+    /// Applies a command like the applier does, and returns the new or cached response.
     fn propose(
         sessions: &mut Sessions,
         index: u64,
@@ -270,7 +278,7 @@ mod tests {
         response: &'static [u8],
     ) -> Result<Bytes, ProposeError> {
         match sessions.attempt(index, once, command)? {
-            Some(before) => Ok(before.expect("it was encoded")),
+            Some(before) => Ok(before.expect("response should be cached")),
             None => {
                 let response = Bytes::from_static(response);
                 sessions.answered(once, command, Some(response.clone()));
@@ -286,7 +294,7 @@ mod tests {
         let by_use = sessions.by_id.iter().map(|(id, known)| (known.used, *id));
         assert_eq!(sessions.by_use, by_use.collect());
         let copy = Sessions::from_bytes(sessions.to_bytes());
-        assert_eq!(copy.as_ref(), Ok(sessions), "a snapshot keeps all of it");
+        assert_eq!(copy.as_ref(), Ok(sessions), "sessions should round-trip");
     }
 
     #[test]
@@ -296,18 +304,18 @@ mod tests {
         let first = propose(&mut sessions, 6, once(5, 1, 1), 77, b"first");
         assert_eq!(first.as_deref(), Ok(&b"first"[..]));
         check(&sessions);
-        let mut restored = Sessions::from_bytes(sessions.to_bytes()).expect("just encoded");
+        let mut restored = Sessions::from_bytes(sessions.to_bytes()).expect("sessions should decode");
         let again = propose(&mut restored, 9, once(5, 1, 1), 77, b"second");
         assert_eq!(again.as_deref(), Ok(&b"first"[..]));
     }
 
-    /// Each wrong attempt gets an error of its own, and nothing is applied.
+    /// Each invalid attempt fails with a specific error, and is not applied.
     #[test]
     fn attempts_that_cant_be_kept_apart_are_refused() {
         let mut sessions = Sessions::default();
         sessions.register(5, MOST);
-        propose(&mut sessions, 6, once(5, 1, 1), 77, b"1").expect("the first");
-        propose(&mut sessions, 7, once(5, 2, 2), 78, b"2").expect("the second");
+        propose(&mut sessions, 6, once(5, 1, 1), 77, b"1").expect("new command should apply");
+        propose(&mut sessions, 7, once(5, 2, 2), 78, b"2").expect("new command should apply");
         let cases = [
             (
                 once(4, 1, 1),
@@ -335,7 +343,7 @@ mod tests {
         let mut sessions = Sessions::default();
         let count = MOST as u64;
         (1..=count).for_each(|index| sessions.register(index, MOST));
-        propose(&mut sessions, count + 1, once(1, 1, 1), 7, b"used").expect("it is known");
+        propose(&mut sessions, count + 1, once(1, 1, 1), 7, b"used").expect("session should exist");
         sessions.register(count + 2, MOST);
         check(&sessions);
         let expired = propose(&mut sessions, count + 3, once(2, 1, 1), 7, b"");
@@ -350,7 +358,7 @@ mod tests {
         sessions.register(1, MOST);
         let count = ANSWERED_MAX as u64 + 1;
         for number in 1..=count {
-            propose(&mut sessions, 1 + number, once(1, number, 1), 7, b"").expect("it is new");
+            propose(&mut sessions, 1 + number, once(1, number, 1), 7, b"").expect("new command should apply");
         }
         check(&sessions);
         let oldest = propose(&mut sessions, 2 * count, once(1, 1, 1), 7, b"");
@@ -359,9 +367,9 @@ mod tests {
         sessions.register(3 * count, MOST);
         for (number, settled) in [(1, 1), (2, 1), (3, 1)] {
             let (index, once) = (3 * count + number, once(3 * count, number, settled));
-            propose(&mut sessions, index, once, 7, large).expect("it is new");
+            propose(&mut sessions, index, once, 7, large).expect("new command should apply");
             check(&sessions);
         }
-        assert_eq!(sessions.by_id.len(), 1, "others went first");
+        assert_eq!(sessions.by_id.len(), 1, "other sessions should be evicted first");
     }
 }

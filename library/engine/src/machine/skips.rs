@@ -1,4 +1,5 @@
-//! The entries by which a group agrees to skip an earlier one. [`crate::skip`] has the rules.
+//! The entries through which a cluster agrees to skip an earlier entry. The `skip` module of
+//! `littleraft-tools` describes the rules.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use crate::entry_id::EntryId;
 /// The payload of an entry of kind [`EntryKind::Skip`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipCommand {
-    /// This replica has not applied the entry, and never will.
+    /// The given replica has not applied the entry, and never will.
     Agree(EntryId, ReplicaId),
     /// A majority has agreed, and all replicas skip the entry.
     Decide(EntryId),
@@ -19,7 +20,7 @@ codec_enum! {
     SkipCommand as "skip command" { Agree(entry, replica) = 0, Decide(entry) = 1 }
 }
 
-/// The state of the agreement about one entry, as far as the committed log behind it was read.
+/// The progress of the agreement to skip one entry, built by scanning the committed log after it.
 pub struct Agreement {
     entry: EntryId,
     /// The index of the next entry to read.
@@ -55,9 +56,9 @@ impl Agreement {
         }
     }
 
-    /// Returns the command that the log still lacks from the replica `us`, which has agreed.
+    /// Returns the command that replica `us`, which has agreed, still has to propose.
     pub fn missing(&self, us: ReplicaId, members: &[Member]) -> Option<SkipCommand> {
-        // A witness applies nothing, so it can't tell whether the entry can be applied.
+        // A witness applies nothing, so it cannot know whether the entry fails.
         let full = members.iter().filter(|member| !member.witness);
         let full = Membership {
             members: full.cloned().collect(),

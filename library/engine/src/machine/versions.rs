@@ -99,7 +99,7 @@ impl Versions {
         self.cluster.is_none()
     }
 
-    /// Returns the report that the log lacks from a replica whose binary supports `version`.
+    /// Returns the report that a replica whose binary supports `version` still has to propose.
     pub(crate) fn missing_report(
         &self,
         id: ReplicaId,

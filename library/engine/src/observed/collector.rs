@@ -1,4 +1,4 @@
-//! Finds the events for the observer in what goes into the algorithm, and in what comes out of it.
+//! Derives observer events from the inputs and outputs of the Raft core.
 
 use little_raft_core::message::Body;
 use little_raft_core::{Input, Message, Now, Raft, RaftEvent, State};
@@ -8,15 +8,15 @@ use crate::observed::peer_faults::PeerFaults;
 use crate::observed::round_trips::RoundTrips;
 use crate::observed::stages::{Reached, Stages};
 
-/// The events that were not told yet, and what is needed to find more.
+/// The undelivered events, and the state needed to derive new ones.
 pub(crate) struct EventCollector {
     events: Vec<Event>,
-    /// Whether somebody wants to know how long writes and answers take.
+    /// Whether to measure write latency and round-trip times.
     is_observed: bool,
     peer_faults: PeerFaults,
     pub(crate) stages: Stages,
     round_trips: RoundTrips,
-    /// The version of the membership that was told last.
+    /// The last membership version that was reported.
     members_version: u64,
 }
 
@@ -36,7 +36,7 @@ impl EventCollector {
         self.events.push(event);
     }
 
-    /// Looks at an input that concerns the algorithm alone.
+    /// Inspects an input to the Raft core.
     pub(crate) fn look_at_input(&mut self, input: &Input) {
         self.events.extend(match input {
             Input::HasDiskSpace(true) => Some(Event::DiskFree),
@@ -45,7 +45,7 @@ impl EventCollector {
         });
     }
 
-    /// Looks at a message before the algorithm gets it.
+    /// Inspects a message before the Raft core processes it.
     pub(crate) fn look_at_message(&mut self, now: Now, raft: &Raft, message: &Message) {
         let Body::AppendEntriesReply(reply) = &message.body else {
             return;
@@ -59,15 +59,15 @@ impl EventCollector {
         }
     }
 
-    /// The algorithm has this to say.
+    /// Records an event from the Raft core.
     pub(crate) fn look_at_event(&mut self, event: RaftEvent) {
         if self.peer_faults.is_news(&event) {
             self.events.push(Event::Raft(event));
         }
     }
 
-    /// Takes out all events, with what has changed in the algorithm since the last time. The state machine has applied up to
-    /// `applied`.
+    /// Takes all events, including those for changes in the Raft core since the last call.
+    /// `applied` is the state machine's last applied index.
     pub(crate) fn take(&mut self, now: Now, raft: &Raft, applied: u64) -> Vec<Event> {
         let membership = raft.membership();
         if membership.version != self.members_version {

@@ -1,8 +1,8 @@
-//! Remembers the faults of other replicas. Each is reported once, because it comes back with every heartbeat.
+//! Deduplicates reports about faulty peers, which would otherwise repeat with every heartbeat.
 
 use little_raft_core::RaftEvent;
 
-/// The most faults that are reported. An honest group has fewer.
+/// The maximum number of reported faults. It is only reached with forged messages.
 const REPORTED_MAX: usize = 64;
 
 /// The faults that were reported.
@@ -12,7 +12,8 @@ pub(crate) struct PeerFaults {
 }
 
 impl PeerFaults {
-    /// Whether the event is to be reported: it is about this replica, or was not reported before.
+    /// Returns whether to report the event: either it is about this replica, or it has not been
+    /// reported before.
     pub(crate) fn is_news(&mut self, event: &RaftEvent) -> bool {
         let is_about_another = matches!(event, RaftEvent::Ignored(..) | RaftEvent::LostEntries(..));
         !is_about_another || self.is_new(event)
@@ -43,6 +44,6 @@ mod tests {
         assert!(is_news(1, IgnoreReason::OtherRecipient));
         assert!(is_news(2, IgnoreReason::SenderDirectoryId));
         let news = (0..1_000).filter(|id| is_news(*id, IgnoreReason::FormerBoot));
-        assert!(news.count() < REPORTED_MAX, "there is an end to it");
+        assert!(news.count() < REPORTED_MAX, "reports should be limited");
     }
 }

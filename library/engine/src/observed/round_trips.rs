@@ -1,21 +1,23 @@
-//! How far away the followers are.
+//! Measures the round-trip time to each follower.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use little_raft_core::ReplicaId;
 
-/// A follower is judged by its shortest answer in this time, in nanoseconds. The others may have waited for its disk.
+/// The sampling period in nanoseconds. The minimum is reported, because other replies may have
+/// waited for the follower's disk.
 const PERIOD: u64 = 1_000_000_000;
 
-/// For each follower: when its period began, and its shortest answer since then.
+/// For each follower, the start of the current period and the minimum round-trip time so far.
 #[derive(Default)]
 pub(crate) struct RoundTrips(BTreeMap<ReplicaId, (u64, u64)>);
 
 impl RoundTrips {
-    /// Takes in an answer to a message that was sent then. Gives the shortest answer of a period at its end.
+    /// Records a reply to a message that was sent at `sent`. Returns the minimum at the end of each
+    /// period.
     pub(crate) fn add(&mut self, now: u64, from: ReplicaId, sent: u64) -> Option<Duration> {
-        // Only a forged answer names a time to come, or the beginning of time.
+        // A send time of zero or in the future can only be forged.
         let time = now.checked_sub(sent).filter(|_| sent > 0)?;
         let (begun, shortest) = self.0.entry(from).or_insert((now, time));
         *shortest = time.min(*shortest);
@@ -41,6 +43,6 @@ mod tests {
         let end = begun + PERIOD;
         let shortest = Some(Duration::from_nanos(200));
         assert_eq!(trips.add(end, to, end - 900), shortest);
-        assert_eq!(trips.add(end, to, end - 900), None, "the next begins");
+        assert_eq!(trips.add(end, to, end - 900), None, "a new period should start");
     }
 }

@@ -1,5 +1,5 @@
-//! Follows writes through their stages by log index: each batch for the observer, and single
-//! entries for their stopwatches.
+//! Tracks writes through their stages by log index: batches for the observer, and single entries
+//! for their stopwatches.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,13 +7,13 @@ use std::time::Duration;
 use crate::event::Stage;
 use crate::stopwatch::Stopwatch;
 
-/// The most batches that are followed in one stage (rule 12): a state machine that hangs holds up all that come after it.
+/// The maximum number of batches tracked per stage, which bounds memory if the state machine hangs.
 const BATCHES_MAX: usize = 1_024;
 
 /// The stages of an entry that is in the log.
 const IN_LOG: [Stage; 3] = [Stage::Flushed, Stage::Committed, Stage::Applied];
 
-/// What the time in a stage is measured for.
+/// A batch or entry whose time in a stage is being measured.
 enum Timer {
     /// A batch that entered the stage at this time.
     Batch(u64),
@@ -29,10 +29,10 @@ pub(crate) struct Reached {
     pub(crate) applied: u64,
 }
 
-/// The batches on their way.
+/// The batches in flight.
 #[derive(Default)]
 pub(crate) struct Stages {
-    /// The longest time that a proposal has waited for the algorithm, since the last look.
+    /// The longest queueing time of a proposal since the last poll.
     queued: Option<u64>,
     term: u64,
     last: u64,
@@ -43,12 +43,12 @@ pub(crate) struct Stages {
 }
 
 impl Stages {
-    /// The algorithm has taken in a proposal that was given to the replica at this time.
+    /// Records that the Raft core has accepted a proposal that was submitted at `given_at`.
     pub(crate) fn taken_in(&mut self, now: u64, given_at: u64) {
         self.queued = self.queued.max(Some(now.saturating_sub(given_at)));
     }
 
-    /// Follows the entry that was just appended at `index`.
+    /// Tracks the entry that was just appended at `index`.
     pub(crate) fn follow(&mut self, now: u64, index: u64, stopwatch: &Stopwatch) {
         self.has_stopwatches = true;
         stopwatch.enter(Some(IN_LOG[0]), now);
@@ -62,7 +62,7 @@ impl Stages {
         }
     }
 
-    /// Gives the stages that batches have passed since the last look, in this term.
+    /// Returns the stages that batches have completed since the last poll, in the current term.
     pub(crate) fn look(
         &mut self,
         now: u64,
@@ -75,7 +75,7 @@ impl Stages {
             .map(|time| (Stage::Queued, Duration::from_nanos(time)));
         let mut passed = Vec::from_iter(queued);
         if term != self.term {
-            // The log may have lost its end, and begin anew from there.
+            // The log may have been truncated by the new leader.
             for waiting in &mut self.waiting {
                 waiting.retain(|(_, timer)| matches!(timer, Timer::Entry(_)));
             }
@@ -89,14 +89,15 @@ impl Stages {
         for (at, (stage, end)) in IN_LOG.into_iter().zip(ends).enumerate() {
             let (waiting, later) = self.waiting[at..]
                 .split_first_mut()
-                .expect("it is in range");
+                .expect("stage index should be in range");
             let count = waiting.partition_point(|(last, _)| *last <= end);
             let mut last_batch = None;
             for (last, timer) in waiting.drain(..count) {
                 match timer {
                     Timer::Batch(since) => {
                         last_batch = Some(last);
-                        // A follower learns late what is committed.
+                        // A follower learns the commit index late, so its measurement would be
+                        // misleading.
                         if leads || stage != Stage::Committed {
                             passed.push((stage, Duration::from_nanos(now.saturating_sub(since))));
                         }
@@ -118,7 +119,7 @@ impl Stages {
     }
 }
 
-/// Adds a batch that ends with `last`. If there are too many, it counts as a part of the one before it.
+/// Adds a batch that ends at `last`. At the limit, it is merged into the previous batch.
 fn enter(waiting: &mut VecDeque<(u64, Timer)>, last: u64, now: u64) {
     if waiting.len() < BATCHES_MAX {
         let at = waiting.partition_point(|(index, _)| *index <= last);
@@ -141,7 +142,8 @@ mod tests {
         }
     }
 
-    /// The stages that are passed, with times in nanoseconds, when a leader has reached these indices at these times.
+    /// Returns the completed stages and their durations in nanoseconds, given the indices reached
+    /// at each time.
     fn passed(leads: bool, looks: &[(u64, [u64; 4])]) -> Vec<(Stage, u64)> {
         let mut stages = Stages::default();
         stages.look(0, (1, leads), reached([4; 4]));
@@ -169,9 +171,9 @@ mod tests {
         assert_eq!(
             passed(false, &one),
             [(Flushed, 5), (Applied, 1)],
-            "a follower hears of it late"
+            "a follower should not report the commit stage"
         );
-        // The others were faster than this replica's own disk, and one flush was for two batches.
+        // The followers are faster than the local disk, and one sync covers two batches.
         let two = [
             (10, [6, 4, 4, 4]),
             (12, [7, 4, 7, 4]),
@@ -194,7 +196,7 @@ mod tests {
         assert_eq!(
             applied.len(),
             BATCHES_MAX,
-            "the last one stands for the rest"
+            "excess batches should be merged into the last one"
         );
     }
 

@@ -1,4 +1,5 @@
-//! How much of the log is kept: what the state machine needs, a tail for followers that lag, and no more.
+//! The log compaction policy: retains the entries that the state machine needs, and a tail for
+//! lagging followers.
 
 use std::collections::VecDeque;
 
@@ -6,44 +7,44 @@ use little_raft_core::{Entry, Restored};
 
 use crate::config::EngineConfig;
 
-/// The log is cut in steps of at least so many entries or bytes, or of the tail that is left in it.
+/// The minimum number of entries or bytes per compaction, unless the retained tail is smaller.
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: u64 = 4 << 20;
 
-/// A follower that makes progress.
+/// A follower that is making progress.
 #[derive(Clone, Copy)]
 pub(crate) struct MovingFollower {
-    /// The index up to which its log equals the leader's.
+    /// The index up to which its log matches the leader's.
     pub match_index: u64,
-    /// How much it has stored of its newest snapshot, in bytes.
+    /// The number of bytes of its latest snapshot that it has stored.
     pub snapshot_bytes: u64,
 }
 
-/// Decides where the log's head is cut off.
+/// Decides how far to compact the log.
 pub(crate) struct Compaction {
     config: EngineConfig,
     /// The indices of the two newest snapshots.
     saved: VecDeque<u64>,
-    /// The index up to which it was cut last.
+    /// The index up to which the log has been compacted.
     cut: u64,
-    /// The index up to which it could be cut, if no follower needed more.
+    /// The index up to which the log could be compacted, ignoring followers.
     free: u64,
-    /// Of all entries that were applied.
+    /// The total size of all applied entries.
     bytes: u64,
-    /// An index every so many bytes, and what `bytes` was there. Invariant: both rise.
+    /// Periodic samples of the applied index and `bytes`, both in increasing order.
     marks: VecDeque<(u64, u64)>,
     next_mark: u64,
-    /// The free space of the log's disk, if it is known.
+    /// The free space on the log's disk, if known.
     pub free_bytes: Option<u64>,
-    /// The index of the last entry that the state machine has skipped, or zero.
+    /// The index of the last skipped entry, or zero.
     pub skipped: u64,
-    /// The index up to which a durable machine has stored its state.
+    /// The durable index of a durable state machine.
     stored: u64,
 }
 
 impl Compaction {
-    /// Of a log that goes on from `restored`, with a state machine that has applied up to `applied`, and snapshots at the
-    /// indices `saved` (oldest first).
+    /// Creates the policy for the `restored` log. `applied` is the state machine's last applied
+    /// index, and `saved` lists the indices of the stored snapshots, oldest first.
     pub fn new(
         config: EngineConfig,
         restored: &Restored,
@@ -64,14 +65,14 @@ impl Compaction {
             stored: 0,
         };
         compaction.next_mark = compaction.step_bytes();
-        // Only the newest entries were read: those before them are taken to be as long.
+        // Only the newest entries were read, so use their average size for all entries.
         let newest: usize = restored.tail.iter().map(Entry::bytes).sum();
         let average = newest / restored.tail.len().max(1);
         (base + 1..=applied).for_each(|index| compaction.applied(index, average));
         compaction
     }
 
-    /// The state machine has come to `index`, by entries of so many bytes.
+    /// Records that `bytes` of entries were applied, up to `index`.
     pub fn applied(&mut self, index: u64, bytes: usize) {
         self.bytes += bytes as u64;
         if self.bytes >= self.next_mark {
@@ -80,7 +81,8 @@ impl Compaction {
         }
     }
 
-    /// All up to `index` survives a crash in a durable machine, which needs no log below that.
+    /// Records the durable index of a durable state machine, which no longer needs the log before
+    /// it.
     pub fn stored(&mut self, index: u64) {
         self.stored = index;
         self.free = self.free.max(self.tail_start(index).min(index));
@@ -89,15 +91,16 @@ impl Compaction {
     /// Returns the index after which the retained tail of the log starts.
     fn tail_start(&self, applied: u64) -> u64 {
         let start = applied.saturating_sub(self.config.tail_entries);
-        // The tail is only an optimisation, so it must not keep a full disk full.
+        // The tail is only an optimization, so it must not keep a full disk full.
         let free_bytes = self.free_bytes.unwrap_or(u64::MAX);
         start.max(self.mark_before(self.config.tail_bytes.min(free_bytes)))
     }
 
-    /// There is a snapshot at `index`, made here.
+    /// Records a local snapshot at `index`.
     pub fn saved(&mut self, index: u64) {
         self.remember(index);
-        // Up to the older of the two: if the newer one turns out damaged, the older and the log serve.
+        // Compact only up to the older snapshot, so that it remains usable if the newer one is
+        // corrupt.
         if self.saved.len() == 2 {
             let mut free = self.saved[0];
             if self.config.keeps_tail_before_snapshots {
@@ -107,21 +110,24 @@ impl Compaction {
         }
     }
 
-    /// The log begins anew after a snapshot at `index`.
+    /// Records that the log was reset by a received snapshot at `index`.
     pub fn installed(&mut self, index: u64) {
         self.remember(index);
         self.cut_at(self.cut.max(index));
     }
 
-    /// The index up to which the log is to be cut now, if that is worth it. The log that a follower needs to catch up is kept,
-    /// up to a bound: without it the follower would need a snapshot, and another one after that.
+    /// Returns the index up to which to compact now, if that is worthwhile.
+    ///
+    /// Entries that a follower needs to catch up are retained up to a limit, because the follower
+    /// would otherwise need one snapshot after another.
     pub fn due(&mut self, followers: impl Iterator<Item = MovingFollower>) -> Option<u64> {
         let held = followers.map(|follower| {
             let least = self.mark_before(self.held_bytes_max(follower));
             follower.match_index.max(least)
         });
         let index = held.fold(self.free, u64::min);
-        // A follower would fail at a skipped entry. So that leaves the log at once, and the follower gets a snapshot.
+        // A skipped entry would crash a follower, so compact it immediately and let the follower
+        // receive a snapshot.
         let kept = self.saved.iter().copied().fold(self.stored, u64::max);
         if self.cut < self.skipped && self.skipped <= kept {
             return Some(self.cut_at(index.max(self.skipped)));
@@ -130,12 +136,13 @@ impl Compaction {
         is_due.then(|| self.cut_at(index))
     }
 
-    /// While a snapshot is sent, about as much is written at most. So the bound grows with what has arrived of it.
+    /// Returns the retention limit for a follower. It grows with the received part of the snapshot,
+    /// because the log grows by at most about as much during the transfer.
     fn held_bytes_max(&self, follower: MovingFollower) -> u64 {
         let wanted = follower
             .snapshot_bytes
             .saturating_add(self.config.held_bytes_max);
-        // If the log takes no more than what is still free, it takes no more than half of the room.
+        // Retaining no more than the remaining free space uses at most half of the total.
         wanted.min(self.free_bytes.unwrap_or(u64::MAX))
     }
 
@@ -158,7 +165,7 @@ impl Compaction {
         index
     }
 
-    /// The last mark that so many bytes were applied after; the very beginning if there is none.
+    /// Returns the last sampled index after which at least `bytes` were applied, or zero.
     fn mark_before(&self, bytes: u64) -> u64 {
         let has_enough = |(_, at): &(u64, u64)| self.bytes - at >= bytes;
         let count = self.marks.partition_point(has_enough);
@@ -196,7 +203,7 @@ mod tests {
         Compaction::new(config(), &Restored::default(), 0, [])
     }
 
-    /// A durable machine applies and stores entries of this size. Says where the log is cut at last.
+    /// Applies and persists entries of the given size, and returns the compaction index.
     fn apply(
         compaction: &mut Compaction,
         entries: impl IntoIterator<Item = u64>,
@@ -211,7 +218,7 @@ mod tests {
         compaction.cut
     }
 
-    /// A follower that has so much of its snapshot, and no entries yet.
+    /// Returns a follower that has received `snapshot_bytes` of a snapshot, and no entries.
     fn receiving(snapshot_bytes: usize) -> Option<MovingFollower> {
         Some(MovingFollower {
             match_index: 0,
@@ -231,22 +238,22 @@ mod tests {
     fn a_tail_is_left_of_so_many_entries_or_bytes() {
         let mut log = new();
         let cut = apply(&mut log, 1..=1_000, 100, None);
-        assert!((800..=900).contains(&cut), "100 to 200 are left: {cut}");
+        assert!((800..=900).contains(&cut), "100 to 200 entries should remain: {cut}");
         let cut = apply(&mut log, 1_001..=1_050, MIB, None);
-        assert!((1_036..=1_040).contains(&cut), "10 to 14 are left: {cut}");
+        assert!((1_036..=1_040).contains(&cut), "10 to 14 entries should remain: {cut}");
         assert!(log.marks.len() < 10, "{:?}", log.marks);
     }
 
     #[test]
     fn the_log_for_a_follower_is_as_long_as_its_snapshot_and_a_bound_more() {
         let cut = apply(&mut new(), 1..=200, MIB, receiving(0));
-        assert!((146..=150).contains(&cut), "50 to 54 are left: {cut}");
+        assert!((146..=150).contains(&cut), "50 to 54 entries should remain: {cut}");
         let cut = apply(&mut new(), 1..=200, MIB, receiving(100 * MIB));
-        assert!((46..=50).contains(&cut), "150 to 154 are left: {cut}");
+        assert!((46..=50).contains(&cut), "150 to 154 entries should remain: {cut}");
         let cut = apply(&mut new(), 1..=200, MIB, receiving(150 * MIB));
-        assert_eq!(cut, 0, "it is not that much yet");
+        assert_eq!(cut, 0, "the limit should not be reached yet");
         let cut = apply(&mut new(), 1..=500_000, 100, receiving(0));
-        assert_eq!(cut, 0, "the number of entries doesn't matter");
+        assert_eq!(cut, 0, "the number of entries should not matter");
     }
 
     #[test]
@@ -258,7 +265,7 @@ mod tests {
             assert!(left <= disk / 2 + 4, "{left} MiB of {disk}");
             log.free_bytes = Some((disk - left) * MIB as u64);
         }
-        assert!(log.cut < 175, "it takes what it may: {}", log.cut);
+        assert!(log.cut < 175, "the allowed space should be used: {}", log.cut);
     }
 
     #[test]
@@ -270,7 +277,7 @@ mod tests {
         assert_eq!(log.due(receiving(0).into_iter()), Some(7));
     }
 
-    /// Otherwise each start would add a whole tail to the log.
+    /// Otherwise, every restart would grow the log by a whole tail.
     #[test]
     fn what_was_there_before_a_start_counts_too() {
         let entry = |index| Entry {
@@ -288,6 +295,6 @@ mod tests {
         };
         let mut log = Compaction::new(config(), &restored, 100, []);
         let cut = apply(&mut log, [101], MIB, None);
-        assert!((87..=91).contains(&cut), "10 to 14 are left: {cut}");
+        assert!((87..=91).contains(&cut), "10 to 14 entries should remain: {cut}");
     }
 }

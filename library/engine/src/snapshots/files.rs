@@ -1,4 +1,4 @@
-//! Reads entries for followers that lag, and stores the snapshot that arrives when this replica lags.
+//! Reads entries for lagging followers, and stores incoming snapshots when this replica is lagging.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -13,36 +13,36 @@ use crate::raw::RawStateMachine;
 use crate::snapshots::pieces::is_whole;
 use crate::storage::{Arriving, LogReader, SnapshotFiles};
 
-/// Work on files. No heartbeat may wait for it.
+/// File I/O that must run off the Raft thread, so that it does not delay heartbeats.
 #[derive(Debug)]
 pub enum FileWork {
     /// Read entries.
     Fetch(Fetch),
-    /// Store a piece of a snapshot from this replica.
+    /// Store a snapshot chunk from the given replica.
     Piece(ReplicaId, Box<InstallSnapshot>),
 }
 
-/// A piece of a snapshot that was stored, or could not be.
+/// The result of storing a snapshot chunk.
 #[derive(Debug)]
 pub struct StoredPiece {
-    /// The sender of the piece.
+    /// The sender of the chunk.
     pub from: ReplicaId,
-    /// The base of the snapshot.
+    /// The snapshot metadata.
     pub base: Base,
-    /// The reply. It says that the snapshot is installed once all of it is durable under its name.
+    /// The reply. It reports the snapshot as received once the whole file is durable.
     pub reply: InstallSnapshotReply,
 }
 
-/// Does the work.
+/// Executes [`FileWork`].
 pub struct Files {
     reader: Arc<dyn LogReader>,
-    /// Takes the snapshots that arrive.
+    /// The store for incoming snapshots.
     pub snapshots: Arc<dyn SnapshotFiles>,
-    /// The snapshot that arrives. There is one at a time: another one replaces it.
+    /// The incoming snapshot. Starting another one replaces it.
     receiving: Option<Receiving>,
-    /// Hears what fails.
+    /// Receives warnings about non-fatal failures.
     pub observer: Option<Observer>,
-    /// Set when a read of the log meets damage.
+    /// Set when a read from the log detects corruption.
     pub has_met_damage: bool,
 }
 
@@ -54,7 +54,7 @@ struct Receiving {
 }
 
 impl Files {
-    /// On these files.
+    /// Creates a worker for this log and snapshot store.
     pub fn new(reader: Arc<dyn LogReader>, snapshots: Arc<dyn SnapshotFiles>) -> Self {
         Self {
             reader,
@@ -65,7 +65,7 @@ impl Files {
         }
     }
 
-    /// Does one piece of work. Returns the result for the engine.
+    /// Runs one task, and returns the result as an input for the engine.
     pub fn run<M: RawStateMachine>(&mut self, work: FileWork) -> EngineInput<M> {
         match work {
             FileWork::Fetch(fetch) => EngineInput::Raft(self.fetch(&fetch)),
@@ -73,7 +73,8 @@ impl Files {
         }
     }
 
-    /// Frees what an unfinished snapshot holds. If it is saved as it arrives, it can still go on later.
+    /// Releases the resources of an unfinished snapshot. If its chunks were saved to disk, the
+    /// transfer can still resume.
     pub fn pause_snapshot(&mut self) {
         self.receiving = None;
     }
@@ -88,7 +89,7 @@ impl Files {
                 to, first, last, ..
             } = fetch;
             self.warn(format!(
-                "the entries {first} to {last} could not be read for {to}: {error}"
+                "cannot read entries {first} to {last} for {to}: {error}"
             ));
             Vec::new()
         });
@@ -98,7 +99,7 @@ impl Files {
     fn receive(&mut self, from: ReplicaId, piece: &InstallSnapshot) -> StoredPiece {
         let outcome = self.store(from, piece).unwrap_or_else(|error| {
             self.warn(format!(
-                "a snapshot from {from} could not be received: {error}"
+                "cannot receive a snapshot from {from}: {error}"
             ));
             if let Some(receiving) = self.receiving.take() {
                 receiving.arriving.sink.discard();
@@ -129,13 +130,14 @@ impl Files {
         let is_of = |receiving: &Receiving| receiving.is_of(from, piece);
         if !self.receiving.as_ref().is_some_and(is_of) {
             if piece.offset > 0 && self.receiving.is_some() {
-                // It may come late. A sender that goes on with its snapshot begins anew.
+                // This may be a delayed chunk. If its sender is still active, it restarts from
+                // offset 0.
                 return Ok(SnapshotOutcome::Stored(0));
             }
             self.receiving = None;
             self.receiving = Some(Receiving::begin(&*self.snapshots, from, piece)?);
         }
-        let receiving = self.receiving.as_mut().expect("begun above");
+        let receiving = self.receiving.as_mut().expect("transfer should have been started above");
         if piece.offset == receiving.arriving.length {
             receiving.append(piece)?;
             if piece.done {
@@ -146,18 +148,18 @@ impl Files {
     }
 
     fn finish(&mut self) -> Result<SnapshotOutcome, StorageError> {
-        // Rule 10: whole, and as the sender wrote it, before anybody can see it.
+        // Verify the checksum before the snapshot becomes visible.
         let is_whole = |receiving: &mut Receiving| is_whole(receiving.arriving.checksum);
         match self.receiving.take_if(is_whole) {
             Some(receiving) => receiving.arriving.sink.finish()?,
-            None => return Err(StorageError::fatal("its checksum differs from its content")),
+            None => return Err(StorageError::fatal("checksum mismatch")),
         }
         Ok(SnapshotOutcome::Received)
     }
 }
 
 impl Receiving {
-    /// Goes on with what has arrived of the same, whenever that was.
+    /// Starts a transfer, resuming from any stored data of the same snapshot.
     fn begin(
         files: &dyn SnapshotFiles,
         from: ReplicaId,
@@ -180,7 +182,8 @@ impl Receiving {
         })
     }
 
-    /// Whether the piece is of the same content: what two replicas made of one state may differ.
+    /// Returns whether the chunk belongs to this snapshot. Two replicas may serialize the same
+    /// state differently.
     fn is_of(&self, from: ReplicaId, piece: &InstallSnapshot) -> bool {
         let may_come = match self.content {
             Content::Streamed(_) => self.from == from,
@@ -191,11 +194,11 @@ impl Receiving {
 
     fn append(&mut self, piece: &InstallSnapshot) -> Result<(), StorageError> {
         if piece.end() > length_max(piece) {
-            return Err(StorageError::fatal("more arrived than was announced"));
+            return Err(StorageError::fatal("received more data than the announced length"));
         }
         let arriving = &mut self.arriving;
         arriving.sink.write_all(&piece.data).map_err(|error| {
-            StorageError::fatal(format!("a piece could not be stored: {error}"))
+            StorageError::fatal(format!("cannot store a chunk: {error}"))
         })?;
         arriving.checksum = crc32c::crc32c_append(arriving.checksum, &piece.data);
         arriving.length = piece.end();

@@ -1,4 +1,4 @@
-//! How snapshots are read, sent and stored, and how much of the log is kept.
+//! Snapshot transfer and log compaction.
 
 pub(crate) mod compaction;
 pub(crate) mod files;

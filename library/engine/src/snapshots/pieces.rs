@@ -1,4 +1,4 @@
-//! A snapshot as a stream of pieces, with a checksum over all of them at its end.
+//! The snapshot stream format, which ends in a checksum, and its division into chunks.
 
 use std::io::{self, BufReader, Read, Write};
 
@@ -8,20 +8,23 @@ use little_raft_core::Codec;
 use crate::machine::sessions::Sessions;
 use crate::raw::{Kind, RawStateMachine, Snapshot};
 
-/// How a stream begins: what it is, and in which version.
+/// The magic number at the start of a stream, which includes the format version.
 const MAGIC: [u8; 4] = *b"LRS3";
-/// How long its checksum is, at the very end.
+/// The size of the checksum at the end of a stream.
 pub const TRAILER_BYTES: usize = 4;
 const COPY_BYTES: usize = 256 << 10;
-const CHECKSUM_DIFFERS: &str = "the snapshot is damaged: its checksum differs";
+const CHECKSUM_DIFFERS: &str = "the snapshot is corrupt: checksum mismatch";
 
-/// A view of all that is replicated. As a stream: magic, length of the sessions, sessions, the machine's bytes, and the
-/// CRC-32C of it all, so that what arrives is checked end to end. What is saved and what is sent are the same bytes.
+/// A view of the whole replicated state.
+///
+/// The stream consists of a magic number, the length of the sessions, the sessions, the state
+/// machine's bytes, and a CRC-32C of all that for end-to-end verification. Saved and sent snapshots
+/// use the same format.
 #[derive(Debug)]
 pub struct FullSnapshot<V> {
-    /// The sessions' encoding.
+    /// The encoded sessions.
     pub sessions: Bytes,
-    /// The machine's own.
+    /// The state machine's view.
     pub view: V,
 }
 
@@ -38,13 +41,15 @@ impl<V: Snapshot> Snapshot for FullSnapshot<V> {
     }
 }
 
-/// Brings the machine to what a [`FullSnapshot`] was made of, and gives the sessions.
+/// Restores the state machine from a [`FullSnapshot`] stream, and returns the sessions.
 ///
 /// If the cluster version in the sessions is too high, the state machine is left unchanged, and the
 /// caller must not continue.
 ///
 /// # Errors
-/// If the stream is damaged or of another version, and those of stream and machine. The machine must not be used then.
+///
+/// Fails if the stream is corrupt, unreadable or of another version, or if the state machine fails.
+/// The state machine must not be used afterwards.
 pub fn restore<M: RawStateMachine>(
     machine: &mut M,
     stream: impl Read + Send + 'static,
@@ -58,7 +63,8 @@ pub fn restore<M: RawStateMachine>(
     Ok(sessions)
 }
 
-/// Reads a [`FullSnapshot`], and checks all of it. Returns the sessions, and what `read` has made of the machine's bytes.
+/// Reads and verifies a [`FullSnapshot`] stream. Returns the sessions, and the result of calling
+/// `read` on the state machine's bytes.
 ///
 /// If the stream fails, its error is returned unchanged.
 pub fn read_with<T>(
@@ -75,7 +81,7 @@ pub fn read_with<T>(
     stream.failure.map_or(parsed, Err)
 }
 
-/// Copies a stream to its end, and checks that it was a whole [`FullSnapshot`].
+/// Copies a stream to its end, and verifies that it is an intact [`FullSnapshot`].
 pub fn copy_whole(stream: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {
     let mut out = Summed { out, checksum: 0 };
     io::copy(&mut BufReader::with_capacity(COPY_BYTES, stream), &mut out)?;
@@ -89,13 +95,13 @@ fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
     let (mut magic, mut length) = ([0; 4], [0; 4]);
     stream.read_exact(&mut magic)?;
     if magic != MAGIC {
-        return Err(invalid("the snapshot is damaged, or of another version"));
+        return Err(invalid("the snapshot is corrupt, or has a different format version"));
     }
     stream.read_exact(&mut length)?;
     let (length, mut sessions) = (u64::from(u32::from_le_bytes(length)), Vec::new());
     stream.take(length).read_to_end(&mut sessions)?;
     let sessions = Sessions::from_bytes(sessions.into());
-    sessions.map_err(|_| invalid("the snapshot is damaged: its sessions can't be read"))
+    sessions.map_err(|_| invalid("the snapshot is corrupt: cannot decode its sessions"))
 }
 
 /// Turns a panic into an error. Taking a snapshot does not change the state, so the replica can keep
@@ -126,10 +132,10 @@ impl Write for Summed<'_> {
     }
 }
 
-/// Reads a stream that ends in its checksum, and ends before it.
+/// A reader that withholds the trailing checksum of a stream.
 struct TrailerReader {
     stream: Box<dyn Read + Send>,
-    /// Read from the stream; the last four bytes of it may be the trailer.
+    /// Buffered input, whose last four bytes may be the trailer.
     ahead: Vec<u8>,
     at: usize,
     ended: bool,
@@ -150,7 +156,7 @@ impl TrailerReader {
         }
     }
 
-    /// Reads on to the end and compares the checksum.
+    /// Reads to the end and verifies the checksum.
     fn verify(&mut self) -> io::Result<()> {
         io::copy(self, &mut io::sink())?;
         let trailer: Option<[u8; TRAILER_BYTES]> = self.ahead[self.at..].try_into().ok();
@@ -194,15 +200,16 @@ impl Read for TrailerReader {
     }
 }
 
-/// Whether bytes with this CRC-32C are a whole stream: those that end in the CRC-32C of what is before it all have the
-/// same.
+/// Returns whether a stream with this CRC-32C is intact. All data that ends in its own CRC-32C has
+/// the same checksum.
 pub fn is_whole(checksum: u32) -> bool {
     checksum == 0x4867_4bc7
 }
 
-/// Cuts what is written to it into pieces, and hands each on with its offset and whether it is the last.
+/// A writer that splits its input into chunks, and passes each to a callback with its offset and
+/// whether it is the last.
 ///
-/// A full piece is handed on only when more follows, so that the last one is known as such.
+/// A full chunk is only emitted when more data follows, so that the last one can be marked.
 pub struct PieceWriter<F> {
     piece: Vec<u8>,
     piece_bytes: usize,
@@ -211,7 +218,8 @@ pub struct PieceWriter<F> {
 }
 
 impl<F: FnMut(u64, Vec<u8>, bool) -> io::Result<()>> PieceWriter<F> {
-    /// Pieces of at most `piece_bytes`, for `hand_on(offset, data, done)`, of what begins at `offset`.
+    /// Creates a writer that starts at `offset`, and calls `hand_on(offset, data, done)` with
+    /// chunks of at most `piece_bytes`.
     pub fn new(offset: u64, piece_bytes: usize, hand_on: F) -> Self {
         Self {
             piece: Vec::with_capacity(piece_bytes),
@@ -221,10 +229,11 @@ impl<F: FnMut(u64, Vec<u8>, bool) -> io::Result<()>> PieceWriter<F> {
         }
     }
 
-    /// Hands the last piece on.
+    /// Emits the last chunk.
     ///
     /// # Errors
-    /// The errors of `hand_on`.
+    ///
+    /// Returns any error from the callback.
     pub fn finish(mut self) -> io::Result<()> {
         (self.hand_on)(self.offset, std::mem::take(&mut self.piece), true)
     }
@@ -253,7 +262,7 @@ mod tests {
     use super::*;
     use std::io::Cursor;
 
-    /// Keeps what it is restored from.
+    /// A state machine that stores the bytes it is restored from.
     #[derive(Default)]
     struct Copy(Vec<u8>);
 
@@ -290,7 +299,7 @@ mod tests {
             sessions: sessions().to_bytes(),
             view: data.to_vec(),
         };
-        snapshot.write_to(&mut out).expect("memory takes it");
+        snapshot.write_to(&mut out).expect("writing to memory should succeed");
         out
     }
 
@@ -304,7 +313,7 @@ mod tests {
     fn what_was_written_is_read_back_and_verified() {
         for bytes in [0, 1, 4, 5, 70_000, 200_000] {
             let data: Vec<u8> = (0..bytes).map(|i| i as u8).collect();
-            let back = read_back(stream(&data)).expect("it is whole");
+            let back = read_back(stream(&data)).expect("snapshot should be intact");
             assert_eq!(back, (data, sessions()));
         }
     }
@@ -316,7 +325,7 @@ mod tests {
             let mut bad = whole.clone();
             bad[at] ^= 1;
             assert!(read_back(bad).is_err(), "byte {at}");
-            assert!(read_back(whole[..at].to_vec()).is_err(), "cut at {at}");
+            assert!(read_back(whole[..at].to_vec()).is_err(), "truncated at {at}");
         }
     }
 
@@ -344,7 +353,7 @@ mod tests {
             let parsed = read_with(stream, |_, state| {
                 io::copy(state, &mut io::sink()).map_err(|_| invalid("corrupted"))
             });
-            let error = parsed.expect_err("the stream fails");
+            let error = parsed.expect_err("read should fail");
             assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         }
     }
@@ -353,7 +362,7 @@ mod tests {
     fn interrupted_read_does_not_alter_the_state() {
         for stream in failing_streams(io::ErrorKind::Interrupted) {
             let mut machine = Copy::default();
-            restore(&mut machine, stream).expect("the read is retried");
+            restore(&mut machine, stream).expect("interrupted read should be retried");
             assert_eq!(machine.0, b"some state");
         }
     }
@@ -371,7 +380,7 @@ mod tests {
             let total: usize = pieces.iter().map(|(_, data, _)| data.len()).sum();
             assert_eq!(total, bytes);
             assert!(pieces.iter().rev().skip(1).all(|(_, _, done)| !done));
-            assert!(pieces.last().expect("one at least").2);
+            assert!(pieces.last().expect("there should be at least one chunk").2);
         }
     }
 }

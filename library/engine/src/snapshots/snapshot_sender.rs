@@ -1,18 +1,18 @@
-//! Sends snapshots to followers that need one in place of entries (Raft, figure 13).
+//! Sends snapshots to followers whose next entries have been compacted (Raft, figure 13).
 //!
 //! ```text
-//!  1 -> 2   snapshot of 9@2, without data       how much of it does 2 already have?
+//!  1 -> 2   snapshot of 9@2, without data       probe: asks for the offset to resume from
 //!  2 -> 1   stored up to 4096
-//!  1 -> 2   snapshot of 9@2, piece at 4096      each piece leaves when the one before it is stored
+//!  1 -> 2   snapshot of 9@2, chunk at 4096      each chunk is sent once the previous one is stored
 //!  2 -> 1   stored up to 8192, ..., installed
 //! ```
 //!
-//! A reply says where the next piece begins, whatever was sent before. So a follower goes on with what it has, also after a
-//! restart. Each piece has a new number, and only the first reply with the newest number counts. So late and repeated replies
-//! change nothing.
+//! Each reply carries the offset of the next chunk, regardless of what was sent before, so a
+//! follower can resume a transfer even after a restart. Each chunk has a new message number, and
+//! only the first reply to the latest number counts, so late and duplicate replies are ignored.
 //!
-//! If no reply comes for an election timeout, the sender repeats the question, and not the piece: on a slow link a copy would
-//! delay the next piece.
+//! If no reply arrives within an election timeout, the sender sends a probe instead of repeating
+//! the chunk, because a duplicate would delay the next chunk on a slow link.
 
 use std::collections::BTreeMap;
 
@@ -23,66 +23,69 @@ use little_raft_core::{Follower, Position, ReplicaId};
 use crate::machine::applier::SourceWanted;
 use crate::snapshots::source::PieceReader;
 
-/// For how long a snapshot is kept for a follower that is gone, or has another leader, in nanoseconds. It may come back.
+/// The time for which a snapshot is kept in case an unreachable or departed follower returns, in
+/// nanoseconds.
 const KEPT: u64 = 60_000_000_000;
 
-/// All snapshots that a leader sends. It is told the time, and what others have read for it.
+/// The state of all outgoing snapshot transfers. The caller supplies the time and performs the
+/// reads.
 pub(crate) struct SnapshotSender {
     recipients: BTreeMap<ReplicaId, Recipient>,
     last_number: u64,
     bytes_per_second: Option<u64>,
-    /// When the next piece may leave, at this rate.
+    /// The earliest time at which the rate limit allows the next chunk.
     free_at: u64,
 }
 
-/// A follower that needs a snapshot, or has needed one.
+/// A follower that needs a snapshot, or recently needed one.
 #[derive(Default)]
 struct Recipient {
-    /// The least index of a snapshot that serves it. `None` if it needs none now.
+    /// The minimum snapshot index that it needs, or `None` if it needs no snapshot.
     needs: Option<u64>,
-    /// When it last needed one.
+    /// The last time at which it needed a snapshot.
     needed_at: u64,
     snapshot: Option<Snapshot>,
-    /// The position of the snapshot before, if that could not be read or used.
+    /// The position of the previous snapshot, if that was unreadable or rejected.
     except: Option<Position>,
-    /// When the next step is due. `u64::MAX` while something is read for it.
+    /// The time of the next step, or `u64::MAX` while a read is in progress.
     due: u64,
-    /// The number of the newest piece.
+    /// The message number of the latest chunk.
     number: u64,
-    /// How much of the newest snapshot it has stored, and since when.
+    /// The number of bytes that it has stored of the latest snapshot, and the time at which that
+    /// last changed.
     stored: (u64, u64),
 }
 
-/// The snapshot that is sent.
+/// The snapshot that is being sent.
 struct Snapshot {
     reader: PieceReader,
-    /// The piece that was read last. It may have to be sent again.
+    /// The last chunk that was read, kept for retransmission.
     piece: Option<Box<InstallSnapshot>>,
-    /// The offset of the piece to send next. `None` if only the follower knows.
+    /// The offset of the next chunk, or `None` if the follower must be probed for it.
     next: Option<u64>,
 }
 
-/// Something that the sender wants to be done.
+/// An action that the sender requests.
 #[derive(Debug)]
 pub(crate) enum Sending {
-    /// Find a snapshot. Answer with [`Reading::Found`].
+    /// Find a snapshot, and respond with [`Reading::Found`].
     Find(SourceWanted),
-    /// Send this to the follower.
+    /// Send a chunk to the follower.
     Send(ReplicaId, Box<InstallSnapshot>),
 }
 
 /// The result of finding or reading a snapshot for the sender.
 pub enum Reading {
-    /// A snapshot whose pieces can be read.
+    /// A snapshot was found, and its chunks can be read.
     Found(PieceReader),
-    /// The piece that a [`PieceReader`] was asked for.
+    /// The chunk that was requested from a [`PieceReader`].
     Piece(Box<InstallSnapshot>),
-    /// There is no snapshot, or it can't be read.
+    /// The snapshot is missing or unreadable.
     Failed,
 }
 
 impl SnapshotSender {
-    /// A sender whose numbers begin after `start`. It sends no faster than so many bytes a second.
+    /// Creates a sender whose message numbers start after `start`, with an optional rate limit.
     pub fn new(start: u64, bytes_per_second: Option<u64>) -> Self {
         Self {
             recipients: BTreeMap::new(),
@@ -92,7 +95,8 @@ impl SnapshotSender {
         }
     }
 
-    /// Does what is due at `now` for the followers of this replica. There are none if it doesn't lead.
+    /// Returns the actions that are due at `now`. `followers` is empty unless this replica is the
+    /// leader.
     pub fn run(
         &mut self,
         now: u64,
@@ -122,7 +126,7 @@ impl SnapshotSender {
         all
     }
 
-    /// Returns when [`run`](Self::run) is due; `u64::MAX` for never.
+    /// Returns when [`run`](Self::run) should next be called, or `u64::MAX` for never.
     pub fn deadline(&self) -> u64 {
         let deadlines = self.recipients.values().map(|recipient| {
             match (recipient.needs, &recipient.snapshot) {
@@ -134,7 +138,7 @@ impl SnapshotSender {
         deadlines.min().unwrap_or(u64::MAX)
     }
 
-    /// Takes in what was read for this follower.
+    /// Handles the result of a read for this follower.
     pub fn handle_reading(&mut self, now: u64, election: u64, to: ReplicaId, reading: Reading) {
         let Some(recipient) = self.recipients.get_mut(&to) else {
             return;
@@ -155,7 +159,7 @@ impl SnapshotSender {
                     recipient.due = now;
                 }
             }
-            // The next attempt would most likely fail, too.
+            // Back off, because an immediate retry would probably fail too.
             Reading::Failed => recipient.end(true, now + election),
         }
     }
@@ -185,20 +189,22 @@ impl SnapshotSender {
                     recipient.stored = (offset, now);
                 }
             }
-            // Its log continues after the snapshot, as it soon says. If it needs another one, that begins then.
+            // Give the follower time to report its new log position before starting another
+            // snapshot.
             SnapshotOutcome::Received => recipient.end(false, now + election),
             SnapshotOutcome::Refused => recipient.end(true, now + 10 * election),
         }
         reply.outcome == SnapshotOutcome::Received
     }
 
-    /// Returns how many bytes of its newest snapshot this follower has stored, and since when.
+    /// Returns how many bytes of its latest snapshot this follower has stored, and when that last
+    /// changed.
     pub fn stored(&self, by: ReplicaId) -> (u64, u64) {
         let recipient = self.recipients.get(&by);
         recipient.map(|recipient| recipient.stored).unwrap_or_default()
     }
 
-    /// Gives up all snapshots, and so ends their readers.
+    /// Abandons all transfers, which stops their readers.
     pub fn stop(&mut self) {
         self.recipients.clear();
     }
@@ -219,7 +225,8 @@ impl Sending {
 }
 
 impl Recipient {
-    /// Takes the next step towards a snapshot of this index or a later one. A reply is expected until `timeout`.
+    /// Advances the transfer of a snapshot at `index_min` or later. `timeout` is the deadline for
+    /// the reply.
     fn step(
         &mut self,
         to: ReplicaId,
@@ -227,7 +234,7 @@ impl Recipient {
         timeout: u64,
         last_number: &mut u64,
     ) -> Option<Sending> {
-        // The log no longer continues an older snapshot.
+        // An older snapshot no longer connects to the log.
         let is_old = |snapshot: &mut Snapshot| snapshot.position().index < index_min;
         self.snapshot.take_if(is_old);
         self.due = u64::MAX;
@@ -255,7 +262,7 @@ impl Recipient {
         Some(Sending::Send(to, piece))
     }
 
-    /// Gives up the snapshot. The next one is looked for at `due`.
+    /// Abandons the snapshot, and schedules the next attempt for `due`.
     fn end(&mut self, is_useless: bool, due: u64) {
         let position = self.snapshot.take().map(|snapshot| snapshot.position());
         self.except = position.filter(|_| is_useless);

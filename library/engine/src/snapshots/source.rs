@@ -13,32 +13,32 @@ use crate::storage::SnapshotStream;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// A snapshot that is kept, or a view that is written out as it is sent. Both can be sent from anywhere on, as often as
-/// followers break off.
+/// A snapshot to send: either a stored file, or a view that is serialized on the fly. Both can
+/// resume from any offset after an interruption.
 pub struct Source<V> {
     label: Label,
     form: Form<V>,
 }
 
-/// The description of a snapshot that each of its pieces carries.
+/// The snapshot metadata that every chunk carries.
 #[derive(Clone, Debug)]
 pub struct Label {
     base: Base,
     content: Content,
 }
 
-/// Asks another thread for the pieces of one snapshot. That ends when this is dropped.
+/// A handle for requesting a snapshot's chunks from another thread. Dropping it ends the transfer.
 pub struct PieceReader {
-    /// The snapshot.
+    /// The snapshot's metadata.
     pub label: Label,
-    /// Takes the offset of each piece that is wanted.
+    /// The channel for the offsets of requested chunks.
     pub offsets: mpsc::Sender<u64>,
 }
 
 impl PieceReader {
-    /// Asks for the piece that begins at `offset`.
+    /// Requests the chunk that starts at `offset`.
     pub fn read(&self, offset: u64) {
-        // A reader that has ended has said why.
+        // If the reader has exited, it has already reported why.
         let _ = self.offsets.send(offset);
     }
 }
@@ -49,12 +49,14 @@ enum Form<V> {
 }
 
 impl<V: Snapshot> Source<V> {
-    /// A snapshot that is kept.
+    /// Creates a source from a stored snapshot.
     ///
     /// # Errors
-    /// The errors of the stream.
+    ///
+    /// Returns any error from the stream.
     pub fn kept(base: Base, mut stream: Box<dyn SnapshotStream>) -> io::Result<Self> {
-        // Not a checksum of all its bytes, which end in their own: that is the same for all contents.
+        // Use the stored checksum. A CRC over all bytes, including that trailer, would be the same
+        // for any content.
         let mut trailer = [0; TRAILER_BYTES];
         let place = stream.seek(SeekFrom::End(-(TRAILER_BYTES as i64)))?;
         stream.read_exact(&mut trailer)?;
@@ -68,7 +70,7 @@ impl<V: Snapshot> Source<V> {
         })
     }
 
-    /// A view, with a number that no other snapshot of this replica has.
+    /// Creates a source from a view. `number` must be unique among this replica's snapshots.
     pub fn made(base: Base, number: u64, view: FullSnapshot<V>) -> Self {
         let content = Content::Streamed(number);
         Self {
@@ -77,15 +79,16 @@ impl<V: Snapshot> Source<V> {
         }
     }
 
-    /// The description that each piece carries.
+    /// Returns the metadata that every chunk carries.
     pub fn label(&self) -> &Label {
         &self.label
     }
 
-    /// Writes all from `offset` on.
+    /// Writes the snapshot from `offset` to its end.
     ///
     /// # Errors
-    /// The errors of reading and of `out`; and if the snapshot ends before `offset`.
+    ///
+    /// Fails if reading or writing fails, or if the snapshot ends before `offset`.
     pub fn write_from(&mut self, offset: u64, out: &mut dyn Write) -> io::Result<()> {
         match &mut self.form {
             Form::Kept(stream) => {
@@ -96,7 +99,7 @@ impl<V: Snapshot> Source<V> {
                 let mut rest = Rest { skip: offset, out };
                 view.write_to(&mut rest)?;
                 if rest.skip > 0 {
-                    return Err(io::Error::other("more was asked for than there is"));
+                    return Err(io::Error::other("the offset is beyond the end of the snapshot"));
                 }
             }
         }
@@ -105,17 +108,18 @@ impl<V: Snapshot> Source<V> {
 }
 
 impl Label {
-    /// The position and membership that the snapshot covers.
+    /// Returns the position and membership that the snapshot covers.
     pub fn base(&self) -> &Base {
         &self.base
     }
 
-    /// Whether this is a piece of it.
+    /// Returns whether the chunk belongs to this snapshot.
     pub fn is_of(&self, piece: &message::InstallSnapshot) -> bool {
         (&self.base, self.content) == (&piece.base, piece.content)
     }
 
-    /// A piece of it, without a number. If it has no data, it asks how much of the snapshot the follower has.
+    /// Creates a chunk of this snapshot, without a message number. An empty chunk is a probe for
+    /// the follower's offset.
     pub fn piece(&self, offset: u64, data: Bytes, done: bool) -> message::InstallSnapshot {
         message::InstallSnapshot {
             number: 0,
@@ -128,7 +132,7 @@ impl Label {
     }
 }
 
-/// Passes on what comes after the first so many bytes.
+/// A writer that discards the first `skip` bytes.
 struct Rest<'a> {
     skip: u64,
     out: &'a mut dyn Write,

@@ -1,7 +1,9 @@
-//! A replica whose log and vote are whole, and whose state is gone. It takes a snapshot from any member before it starts.
+//! Repairs a replica whose log and vote are intact but whose state is lost, by fetching a snapshot
+//! from any member before startup.
 //!
-//! The replica has forgotten no promise, so it keeps its vote, and the group need not agree. A snapshot has only committed entries, so
-//! it need not come from a leader. The next start then finds the snapshot like one that a leader has sent (`recovery.rs`).
+//! The replica has lost no vote or acknowledged entry, so it keeps its vote and needs no
+//! re-admission. A snapshot contains only committed entries, so it does not have to come from the
+//! leader. The next startup treats it like a snapshot that a leader sent (see `reconcile.rs`).
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -16,38 +18,39 @@ use crate::storage::{SnapshotFiles, Storage};
 
 /// The open storage of a replica that lacks the state from which its log continues.
 pub struct MissingState {
-    /// Takes the snapshot.
+    /// The store for the fetched snapshot.
     pub snapshots: Arc<dyn SnapshotFiles>,
     identity: Identity,
     log: Restored,
     _storage: Box<dyn Storage>,
 }
 
-/// Why another member's snapshot was not stored. Nothing was changed.
+/// The reason why another member's snapshot was not stored. Nothing was changed.
 #[derive(Debug, Error)]
 pub enum SnapshotRefused {
-    /// Entries between the snapshot and the log would be missing.
+    /// There would be a gap between the snapshot and the log.
     #[error("its snapshot ends at {0}, before this member's log begins")]
     TooOld(Position),
-    /// Wiped members may have begun a second group with the same cluster id.
-    #[error("its snapshot doesn't have this member with this data directory")]
+    /// The snapshot may be from a second cluster with the same id, bootstrapped by wiped members.
+    #[error("its snapshot does not list this member with this data directory")]
     OtherGroup,
-    /// One of the two has lost committed entries (rule 15).
-    #[error("its snapshot has another entry at {0} than is committed here")]
+    /// The snapshot conflicts with the log, so one of the two replicas has lost committed entries.
+    #[error("its snapshot conflicts with the committed entry at {0}")]
     OtherHistory(Position),
-    /// The snapshot has not arrived whole.
+    /// The snapshot was incomplete or corrupt.
     #[error("its snapshot could not be copied: {0}")]
     Broken(#[from] io::Error),
-    /// The snapshot can't be stored.
+    /// The snapshot cannot be stored.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
 
 impl MissingState {
-    /// Opens the storage, and keeps it open as long as this value lives.
+    /// Opens the storage, and keeps it open until this value is dropped.
     ///
     /// # Errors
-    /// If the log is not whole either.
+    ///
+    /// Fails if the log is not intact either.
     pub fn open(mut storage: Box<dyn Storage>, bootstrap: &Identity) -> Result<Self, StartError> {
         let mut opened = storage.open(bootstrap)?;
         opened::complete(&mut opened);
@@ -60,23 +63,25 @@ impl MissingState {
         })
     }
 
-    /// Returns the least index of a snapshot that serves this replica.
+    /// Returns the minimum index that a snapshot must cover.
     pub fn index_min(&self) -> u64 {
-        // The storage keeps two snapshots, also damaged ones. One that is older than both would be removed at once.
+        // The storage keeps the two newest snapshots even if they are corrupt, and would
+        // immediately delete an older one.
         let oldest = self.snapshots.positions().iter().map(|position| position.index).min();
         self.log.base.position.index.max(oldest.unwrap_or(0))
     }
 
-    /// Stores a snapshot of another member, whole or not at all (rule 10). The log stays as it is.
+    /// Atomically stores another member's snapshot, leaving the log unchanged.
     ///
     /// # Errors
-    /// If the snapshot doesn't fit the log, is damaged, or can't be stored.
+    ///
+    /// Fails if the snapshot does not match the log, is corrupt, or cannot be stored.
     pub fn store(&self, base: &Base, stream: &mut dyn Read) -> Result<(), SnapshotRefused> {
         self.check(base)?;
         let mut sink = self.snapshots.create(base)?;
         pieces::copy_whole(stream, &mut sink)?;
         sink.finish()?;
-        // The older ones are damaged, or don't reach the log.
+        // The older snapshots are corrupt, or end before the log starts.
         Ok(self.snapshots.remove_to(base.position.index - 1)?)
     }
 
@@ -89,7 +94,8 @@ impl MissingState {
         if !is_bound || !base.is_plausible() {
             return Err(SnapshotRefused::OtherGroup);
         }
-        // If the newest entry that both have committed is the same, all before it are (Raft, section 5.3: log matching).
+        // If the newest entry that both have committed matches, so do all earlier ones (Log
+        // Matching, Raft §5.3).
         let committed = self.log.hard_state.committed;
         let shared = base.position_at(committed.min(base.position.index));
         match shared.filter(|at| self.log.term_at(at.index).is_some_and(|term| term != at.term)) {

@@ -1,4 +1,4 @@
-//! How a replica goes on from what its storage remembers.
+//! Startup: resumes a replica from its stored state.
 
 pub(crate) mod missing_state;
 pub(crate) mod opened;

@@ -1,12 +1,13 @@
-//! Completes what a storage has restored, and refuses what contradicts itself. Later, a forgotten part would end in a panic,
-//! or in a log that begins anew.
+//! Completes and validates the state that a storage has restored. An omission would otherwise cause
+//! a panic or a log reset later.
 
 use little_raft_core::{Entry, EntryKind, Membership, Position, ReplicaId, Restored};
 
 use crate::error::StartError;
 use crate::storage::Opened;
 
-/// Fills in what follows from the rest: the initial members, and all about a log that is restored as a whole.
+/// Fills in the derivable fields: the initial membership and, if the tail is the whole log, its
+/// terms and membership entries.
 pub(crate) fn complete(opened: &mut Opened) {
     let Opened {
         identity, restored, ..
@@ -33,10 +34,11 @@ pub(crate) fn complete(opened: &mut Opened) {
     }
 }
 
-/// Checks the parts against each other.
+/// Checks that the fields are consistent.
 ///
 /// # Errors
-/// If two of them can't both be true. The error names one.
+///
+/// Returns an error that names an inconsistent field.
 pub(crate) fn check(opened: &Opened, replica: ReplicaId) -> Result<(), StartError> {
     let (identity, restored) = (&opened.identity, &opened.restored);
     let (hard_state, base) = (restored.hard_state, &restored.base);
@@ -51,12 +53,12 @@ pub(crate) fn check(opened: &Opened, replica: ReplicaId) -> Result<(), StartErro
         (
             "identity.directory_id",
             identity.directory_id != 0,
-            "is zero, and must stay as it was at the first start",
+            "is zero, but must keep its value from the first startup",
         ),
         (
             "identity.boot",
             identity.boot != 0,
-            "is zero, and must rise with each start",
+            "is zero, but must increase with each startup",
         ),
         (
             "restored.base.membership",
@@ -66,32 +68,32 @@ pub(crate) fn check(opened: &Opened, replica: ReplicaId) -> Result<(), StartErro
         (
             "restored.last",
             last >= begin.index,
-            "lies before the log's begin",
+            "is before the start of the log",
         ),
         (
             "restored.terms",
             are_terms_sound(restored),
-            "must name the first entry of each term, from the log's begin on",
+            "must list the first entry of each term, from the start of the log",
         ),
         (
             "restored.tail",
             is_tail_sound(restored),
-            "must be the newest entries, without a gap and up to `last`",
+            "must contain the newest entries, without gaps and up to `last`",
         ),
         (
             "restored.memberships",
             are_memberships_sound(restored),
-            "must be all entries of that kind in the log, in order",
+            "must contain all membership entries in the log, in order",
         ),
         (
             "restored.hard_state.term",
             hard_state.term >= newest_term,
-            "is lower than that of the log's last entry",
+            "is lower than the term of the last entry",
         ),
         (
             "restored.hard_state.committed",
             hard_state.committed <= last,
-            "lies behind the log's end",
+            "is after the end of the log",
         ),
     ];
     match rules.into_iter().find(|(_, holds, _)| !holds) {

@@ -1,4 +1,4 @@
-//! Brings log, snapshots and state machine to one position when a replica starts (rule 10).
+//! Reconciles the log, the snapshots and the state machine at startup.
 
 use crate::machine::sessions::library_state;
 use crate::raw::Kind;
@@ -16,24 +16,26 @@ use crate::storage::{Opened, SnapshotFiles};
 /// The position from which a replica continues.
 #[derive(Debug)]
 pub struct Recovery {
-    /// The state that the algorithm begins with.
+    /// The initial state of the Raft core.
     pub restored: Restored,
-    /// The position that the state machine has applied, and the membership there.
+    /// The position that the state machine has applied, and the membership at that position.
     pub at: Base,
-    /// The sessions there.
+    /// The sessions at that position.
     pub sessions: Sessions,
-    /// To be appended before anything else: the log begins anew.
+    /// A write that resets the log. It must be appended before any other.
     pub reset: Option<Write>,
 }
 
-/// Brings `machine` to the newest state that is remembered, and the log to the machine.
+/// Restores `machine` to the newest stored state, and aligns the log with it.
 ///
-/// A crash can fall between a received snapshot's becoming durable and the log's beginning after it. Then the
-/// snapshot (or a durable machine restored from it) is ahead of the log, or contradicts it, and the log begins anew.
+/// A crash can occur after a received snapshot is durable but before the log is reset. The
+/// snapshot, or a durable state machine restored from it, is then ahead of the log or conflicts
+/// with it, so the log is reset here.
 ///
 /// # Errors
-/// If the snapshot that the log continues from is missing or corrupt, if the state machine cannot
-/// be restored, or if it has applied entries that the log has lost.
+///
+/// Fails if the snapshot that the log continues from is missing or corrupt, if the state machine
+/// cannot be restored, or if it has applied entries that the log has lost.
 pub fn recover<M: RawStateMachine>(
     machine: &mut M,
     opened: &Opened,
@@ -62,8 +64,8 @@ pub fn recover<M: RawStateMachine>(
         );
         let damage = damage_of(files, begins);
         return Err(StartError::Damaged(format!(
-            "the log begins after {begins}, but the newest state is from {ends}: a snapshot is missing or damaged \
-             ({damage})"
+            "the log begins after {begins}, but the newest state is from {ends}: a snapshot is \
+             missing or corrupt ({damage})"
         )));
     }
     let mut reset = None;
@@ -103,7 +105,8 @@ fn check_no_entries_lost(at: &Base, opened: &Opened) -> Result<(), StorageError>
     Err(StorageError::Damaged(text.into()))
 }
 
-/// Describes the damage of the snapshot that the log continues from. The storage has passed over it.
+/// Describes the corruption of the snapshot that the log continues from, which the storage has
+/// skipped.
 fn damage_of(files: &dyn SnapshotFiles, position: Position) -> String {
     let opened = files.open(position).map_err(|error| error.to_string());
     let read = opened.and_then(|mut stream| {
@@ -112,7 +115,7 @@ fn damage_of(files: &dyn SnapshotFiles, position: Position) -> String {
     read.err().unwrap_or_else(|| "it was not restored".into())
 }
 
-/// The state that a durable machine has by itself.
+/// Returns the position and sessions that a durable state machine has persisted.
 fn own_base<M: RawStateMachine>(machine: &M, log: &Base) -> Result<(Base, Sessions), StartError> {
     let begin = Base {
         membership: log.membership.clone(),
@@ -121,7 +124,7 @@ fn own_base<M: RawStateMachine>(machine: &M, log: &Base) -> Result<(Base, Sessio
     match M::Kind::durable(machine) {
         Some((position, library)) if position.index > 0 => {
             let (base, sessions) = library.read().map_err(|error| {
-                let text = format!("the state machine kept no valid library state: {error}");
+                let text = format!("the state machine has no valid library state: {error}");
                 StartError::DamagedState(text)
             })?;
             Ok((Base { position, ..base }, sessions))
@@ -138,12 +141,13 @@ fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &Base, opened: &Opened)
     let log = &opened.restored;
     let own_is_in_log = own.position.index >= log.base.position.index;
     let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
-    // One that the log doesn't go on from is of no use. The machine must stay as it is, for a start after a repair.
+    // A snapshot that ends before the log starts is useless. Leave the state machine unchanged for
+    // the restart after a repair.
     let is_followed = newest.position.index >= log.base.position.index;
     ahead && is_followed && (M::Kind::durable(machine).is_none() || !own_is_in_log || !log_reaches)
 }
 
-/// Restores the newest snapshot; the storage has passed over damaged ones.
+/// Restores the newest snapshot. The storage has already skipped corrupt ones.
 fn restore_newest<M: RawStateMachine>(
     machine: &mut M,
     opened: &Opened,
@@ -154,7 +158,7 @@ fn restore_newest<M: RawStateMachine>(
     };
     let stream = files.open(base.position)?;
     let sessions = match pieces::restore(machine, stream) {
-        // The snapshot names data that the machine has staged, and that is gone.
+        // The snapshot refers to staged data that no longer exists.
         Err(error)
             if error.kind() == io::ErrorKind::NotFound && M::Kind::stager(machine).is_some() =>
         {
@@ -187,7 +191,7 @@ fn begin_anew(restored: &mut Restored, at: &Base) -> Write {
     }
 }
 
-/// The membership in force at the end of the log.
+/// Returns the membership in effect at the end of the log.
 pub fn newest_membership(log: &Restored) -> Membership {
     let newest = log.memberships.last().and_then(Entry::membership);
     newest.unwrap_or_else(|| log.base.membership.clone())

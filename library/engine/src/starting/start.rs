@@ -1,4 +1,5 @@
-//! Makes the parts of a replica from its storage and its state machine: for the runtime's threads, and for the simulator.
+//! Builds a replica's components from its storage and state machine, for both the runtime and the
+//! simulator.
 
 use crate::raw::Kind;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::starting::recovery::{Recovery, newest_membership, recover};
 use crate::starting::{opened, version};
 use crate::storage::{LogReader, Opened, SnapshotFiles, Storage};
 
-/// A replica whose storage is open, and whose machine is at what is remembered.
+/// A starting replica whose storage is open and whose state machine has been restored.
 pub struct Opening {
     storage: Box<dyn Storage>,
     snapshots: Arc<dyn SnapshotFiles>,
@@ -25,27 +26,30 @@ pub struct Opening {
     recovery: Recovery,
 }
 
-/// A replica's parts.
+/// The components of a replica.
 pub struct Begun<M: RawStateMachine> {
-    /// Runs the algorithm.
+    /// Runs the Raft core.
     pub engine: Engine<M>,
     /// Appends to the log.
     pub log: LogWriter,
-    /// Reads entries and stores pieces of snapshots.
+    /// Reads entries and stores snapshot chunks.
     pub files: Files,
     /// Applies committed entries.
     pub applier: Applier<M>,
     /// Reads the log.
     pub reader: Arc<dyn LogReader>,
-    /// Keeps the snapshots.
+    /// Stores snapshots.
     pub snapshots: Arc<dyn SnapshotFiles>,
 }
 
 impl Opening {
-    /// Opens the storage and brings `machine` to the state that is remembered. `now` gives the start its number.
+    /// Opens the storage and restores `machine` to the stored state. The incarnation number is
+    /// derived from `now`.
     ///
     /// # Errors
-    /// When storage, snapshots or machine fail, or contradict each other or `bootstrap`. Each error says what to do.
+    ///
+    /// Fails if the storage, a snapshot or the state machine fails, or if they are inconsistent
+    /// with each other or with `bootstrap`.
     pub fn open<M: RawStateMachine>(
         mut storage: Box<dyn Storage>,
         bootstrap: &Identity,
@@ -76,15 +80,16 @@ impl Opening {
         })
     }
 
-    /// The replica's identity.
+    /// Returns the replica's identity.
     pub fn identity(&self) -> &Identity {
         &self.opened.identity
     }
 
-    /// Begins with the machine that [`open`](Self::open) was given, and with these settings.
+    /// Builds the components. `machine` must be the one that was passed to [`open`](Self::open).
     ///
     /// # Errors
-    /// When the algorithm refuses them.
+    ///
+    /// Fails if the Raft configuration is invalid.
     pub fn begin<M: RawStateMachine>(
         self,
         machine: M,
@@ -121,11 +126,12 @@ impl Opening {
     }
 }
 
-/// A member stays what it was when it joined, a witness or a full replica.
+/// Checks that the replica is started as the kind of member that it joined as: a witness or a full
+/// replica.
 fn check_part<M: RawStateMachine>(opened: &Opened) -> Result<(), StartError> {
     let id = opened.identity.replica;
     let members = newest_membership(&opened.restored);
-    // A replica that is catching up may have a membership of a former replica with its id.
+    // While a replica catches up, its membership may still list a former replica with the same id.
     let own = members.member(id);
     let own = own.filter(|member| member.may_be(opened.identity.directory_id));
     match own.map(|member| member.witness) {

@@ -35,7 +35,7 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
     let mut nodes = nodes.iter().copied().cycle();
     let mut applied_in_time = 0;
     for step in 0..12 * CAPACITY {
-        let node = nodes.next().expect("there are nodes");
+        let node = nodes.next().expect("node list should not be empty");
         proposals.extend(burst(cluster, node, factor));
         if step % 20 == 0 {
             reads.push(cluster.nodes[node].read());

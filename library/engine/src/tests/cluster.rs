@@ -35,7 +35,7 @@ impl Node {
         let storage = MemoryStorage::new();
         let engine = Engine::new(config, EngineConfig::default(), restored, 0, [], START);
         Self {
-            engine: engine.expect("the configuration is valid"),
+            engine: engine.expect("config should be valid"),
             applier: applier(Membership::default(), &storage),
             cost: Box::new(|_| Duration::ZERO),
             commit_cost: Duration::ZERO,
@@ -58,7 +58,7 @@ impl Node {
         let mut outputs = self.engine.take_outputs(now);
         if let Some(work) = outputs.write {
             let flushed = Input::Flushed(work.write.number);
-            self.storage.append(&[work.write]).expect("there is room");
+            self.storage.append(&[work.write]).expect("append should succeed");
             self.inbox.push(EngineInput::Raft(flushed));
             outputs.messages.extend(work.acknowledgement);
         }
@@ -77,12 +77,12 @@ impl Node {
                 return;
             }
             self.spent -= time;
-            let work = self.works.pop_front().expect("it was just inspected");
+            let work = self.works.pop_front().expect("queue should not be empty");
             let done = self.applier.run_until(work, &mut || {
                 entries = entries.saturating_sub(1);
                 entries == 0
             });
-            let done = done.expect("applying succeeds");
+            let done = done.expect("batch should apply");
             self.inbox.extend(done.applied.map(EngineInput::Applied));
             if let Some(rest) = done.rest {
                 self.works.push_front(rest);
@@ -152,7 +152,7 @@ impl Cluster {
 
     pub(super) fn leader(&self) -> usize {
         let leads = |node: &Node| node.engine.raft().state() == State::Leader;
-        self.nodes.iter().position(leads).expect("a node leads")
+        self.nodes.iter().position(leads).expect("cluster should have a leader")
     }
 
     pub(super) fn set_cost(&mut self, cost: Duration) {

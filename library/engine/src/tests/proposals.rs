@@ -1,4 +1,5 @@
-//! The fate of a follower's commands, with leaders that these tests play by hand (rule 9).
+//! Tests that each of a follower's proposals has exactly one outcome. The tests script the leader's
+//! messages.
 
 use little_raft_core::message::Forward;
 use little_raft_core::{Refusal, prefix_of};
@@ -14,11 +15,11 @@ struct Follower {
     engine: Engine<Nothing>,
     applier: Applier<Nothing>,
     now: Now,
-    /// The term of its leader, and the last entry that a leader has sent.
+    /// The current leader's term. `last` is the last entry that a leader has sent.
     term: u64,
     last: Position,
     forwards: Vec<Forward>,
-    /// While its disk hangs, this has the flushes that it owes.
+    /// The withheld sync completions while the disk is stalled.
     late_flushes: Option<Vec<EngineInput<Nothing>>>,
 }
 
@@ -46,7 +47,7 @@ impl Follower {
         pending
     }
 
-    /// Proposes a command, and returns a function that reads its times in milliseconds.
+    /// Proposes a command, and returns a function that reads its stage times in milliseconds.
     fn propose_timed(&mut self, command: &'static str) -> impl Fn() -> [Option<u128>; 4] + use<> {
         let stopwatch = Stopwatch::start(self.now.monotonic);
         let mut submission = Submission::command(command.into(), Answer::new().0);
@@ -67,15 +68,16 @@ impl Follower {
         }
     }
 
-    /// Takes the proposals that were forwarded since the last call. They must have these commands.
+    /// Takes the proposals that were forwarded since the last call, and asserts that they contain
+    /// `commands`.
     fn forwarded<const N: usize>(&mut self, commands: [&str; N]) -> [Forward; N] {
         let forwards = std::mem::take(&mut self.forwards);
         let payloads: Vec<_> = forwards.iter().map(|forward| &forward.proposal.payload).collect();
         assert_eq!(payloads, commands);
-        forwards.try_into().expect("as many as the commands")
+        forwards.try_into().expect("there should be one forward per command")
     }
 
-    /// The leader sends these proposals as entries, and has committed up to this index.
+    /// Delivers these proposals as entries from the leader, with the given commit index.
     fn append(&mut self, forwards: &[&Forward], committed: u64) {
         let prev = self.last;
         let entries = forwards.iter().map(
@@ -105,7 +107,7 @@ impl Follower {
         self.hear(Body::AppendEntries(append));
     }
 
-    /// Another leader is elected, whose log ends with `last`. Its first entry follows, and is not committed.
+    /// Elects a new leader whose log ends at `last`, and delivers its uncommitted first entry.
     fn elect(&mut self, last: Position) {
         (self.term, self.last) = (self.term + 1, last);
         let proposal = little_raft_core::Proposal::new(EntryKind::Noop, 0, "".into());
@@ -132,13 +134,13 @@ impl Follower {
         self.step(EngineInput::message(message.into()));
     }
 
-    /// Lets time pass while the leader lives.
+    /// Advances time, and delivers a heartbeat.
     fn pass(&mut self, time: Duration) {
         self.now.monotonic = after(self.now, time);
         self.append(&[], 0);
     }
 
-    /// Gives an input, and does all work that follows from it.
+    /// Passes an input to the engine, and runs all resulting work.
     fn step(&mut self, input: EngineInput<Nothing>) {
         let mut inputs = vec![input];
         while !inputs.is_empty() || self.engine.deadline() <= self.now.monotonic {
@@ -160,7 +162,7 @@ impl Follower {
                 .into_iter()
                 .filter(|work| matches!(work, ApplyWork::Batch(_)))
             {
-                let done = self.applier.run(work).expect("it is applied");
+                let done = self.applier.run(work).expect("batch should apply");
                 inputs.extend(done.applied.map(EngineInput::Applied));
             }
             outputs.ended.wake_all();
@@ -169,7 +171,7 @@ impl Follower {
 }
 
 fn ended(pending: Pending<(), ProposeError>) -> Result<(), ProposeError> {
-    assert!(pending.is_ready(), "it still waits");
+    assert!(pending.is_ready(), "the proposal should have completed");
     pending.wait()
 }
 
@@ -203,7 +205,7 @@ fn commands_that_died_with_their_leader_go_again_in_their_order_and_before_newer
     }
 }
 
-/// Pitfall 55: another entry is committed at the index that the command had.
+/// A different entry is committed at the command's index.
 #[test]
 fn p55_a_command_whose_entry_was_replaced_does_not_get_the_answer_of_the_other() {
     let mut follower = Follower::new();
@@ -234,7 +236,7 @@ fn a_lost_message_is_found_by_the_next_proposal_or_by_an_empty_one() {
     let gap = Body::ForwardRefused(c.number, Refusal::Gap(a.number));
     follower.hear(gap.clone());
     let [_, c] = follower.forwarded(["b", "c"]);
-    // A copy of that refusal says nothing about the new attempts.
+    // A duplicate of that rejection must not affect the new attempts.
     follower.hear(gap);
     follower.forwarded([]);
 
@@ -254,7 +256,7 @@ fn a_prefix_that_another_has_drawn_too_is_changed_and_its_entries_answer_nobody(
     let proposal = little_raft_core::Proposal::command(crc32c::crc32c(b"theirs"), "theirs".into());
     follower.append(&[&Forward { proposal, ..ours }], 1);
     assert!(!pending.is_ready());
-    // The first refusal is lost.
+    // The first rejection is lost.
     follower.hear(Body::ForwardRefused(next.number, Refusal::PrefixInUse));
     follower.pass(RETRY);
     let [again, _] = follower.forwarded(["ours", "next"]);
@@ -297,7 +299,7 @@ fn a_command_that_a_snapshot_may_cover_is_unknown_and_not_sent_again() {
     follower.forwarded([]);
 }
 
-/// The group is idle then, so no further entry could tell.
+/// The cluster is idle afterwards, so no later entry could reveal the loss.
 #[test]
 fn a_snapshot_of_a_later_term_shows_that_the_commands_after_it_are_lost() {
     let mut follower = Follower::new();
@@ -317,7 +319,7 @@ fn a_snapshot_of_a_later_term_shows_that_the_commands_after_it_are_lost() {
     follower.forwarded(["b"]);
 }
 
-/// Its threads may take long to end, and no deadline is looked at meanwhile.
+/// Stopping the threads may take a long time, during which no deadlines are checked.
 #[test]
 fn a_replica_that_stops_answers_at_once_that_the_outcome_is_unknown() {
     let mut follower = Follower::new();
@@ -369,7 +371,7 @@ fn a_stopwatch_has_the_times_of_its_own_entry() {
     assert_eq!(first(), [0, 1, 1, 7].map(Some));
     assert_eq!(second(), [Some(0), Some(3), None, None]);
     follower.pass(ms(8));
-    for flush in follower.late_flushes.take().expect("it hangs") {
+    for flush in follower.late_flushes.take().expect("disk should be stalled") {
         follower.step(flush);
     }
     assert_eq!(second(), [0, 3, 15, 15].map(Some));

@@ -1,4 +1,5 @@
-//! Changes of members, from the request until the change is committed, complete, and new voters have caught up.
+//! Pending membership changes, from the request until the change is committed and any new voters
+//! have caught up.
 
 use std::time::Duration;
 
@@ -15,38 +16,39 @@ use crate::waiting::numbers::Numbers;
 
 mod open;
 
-/// A change that somebody waits for.
+/// A request to change the membership.
 pub struct ChangeRequest {
-    /// The changes, made all or not at all. A member that joins as a voter by this change joins as a learner first.
+    /// The changes, which are applied atomically. A member that is added as a voter first joins as
+    /// a learner.
     pub changes: Vec<Change>,
-    /// Only if the membership's version is this.
+    /// If set, the change is only made at this membership version.
     pub expecting: Option<u64>,
-    /// How long it may take.
+    /// The timeout.
     pub within: Duration,
-    /// Whether it ends only when those who were added as voters vote.
+    /// Whether to wait until the members that are added as voters have been promoted.
     pub awaits_voters: bool,
-    /// Is answered with the new membership.
+    /// Receives the new membership.
     pub answer: Answer<Membership, MembersError>,
 }
 
-/// All changes that somebody waits for.
+/// All pending membership changes.
 #[derive(Default)]
 pub struct Changes {
     open: Vec<Open>,
 }
 
 impl Changes {
-    /// Takes a change in.
+    /// Adds a request.
     pub fn add(&mut self, now: Now, request: ChangeRequest) {
         self.open.push(Open::new(now, request));
     }
 
-    /// Returns how many wait.
+    /// Returns the number of pending changes.
     pub fn open(&self) -> usize {
         self.open.len()
     }
 
-    /// Returns when [`send`](Self::send) has something to do; `u64::MAX` for never.
+    /// Returns when [`send`](Self::send) should next be called, or `u64::MAX` for never.
     pub fn send_at(&self, raft: &Raft) -> u64 {
         let earliest = self.open.iter().map(Open::send_at).min();
         earliest
@@ -54,7 +56,7 @@ impl Changes {
             .unwrap_or(u64::MAX)
     }
 
-    /// Proposes what is due, if a leader is known.
+    /// Proposes the changes that are due, if a leader is known.
     pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, numbers: &mut Numbers) {
         for open in &mut self.open {
             if open.send_at() <= now.monotonic && raft.leader().is_some() {
@@ -65,12 +67,12 @@ impl Changes {
         }
     }
 
-    /// Looks at an entry that is appended to this replica's log.
+    /// Inspects an entry that was appended to the local log.
     pub fn appended(&mut self, entry: &Entry) {
         self.open.iter_mut().for_each(|open| open.appended(entry));
     }
 
-    /// The proposal with this number will never be appended.
+    /// Handles the rejection of the proposal with this number.
     pub fn refused(
         &mut self,
         now: Now,
@@ -87,12 +89,12 @@ impl Changes {
         }
     }
 
-    /// Forgets the changes whose time is over.
+    /// Removes the changes that have timed out.
     pub fn forget_expired(&mut self) {
         self.open.retain(|open| !open.is_over());
     }
 
-    /// Ends the changes that are complete.
+    /// Completes the changes whose outcome is known.
     pub fn look(&mut self, now: Now, raft: &Raft, ended: &mut EndedWaits) {
         let mut at = 0;
         while at < self.open.len() {
@@ -103,7 +105,8 @@ impl Changes {
         }
     }
 
-    /// Ends all changes, because the replica stops; perhaps because it `has_left` the group.
+    /// Completes all changes because the replica is stopping. `has_left` is set if it was removed
+    /// from the cluster.
     pub fn stop(
         &mut self,
         raft: &Raft,
@@ -126,7 +129,7 @@ impl ChangeRequest {
         })
     }
 
-    /// The members who were added as voters, are waited for, and don't vote yet.
+    /// Returns the awaited new voters that have not been promoted yet.
     fn laggards(&self, members: &Membership) -> Vec<ReplicaId> {
         let is_awaited = |member: &&Member| self.awaits_voters && member.role == Some(Role::Voter);
         let awaited = self.added().filter(is_awaited).map(|member| member.id);

@@ -1,4 +1,4 @@
-//! The deadlines of all users who wait. Each wait itself keeps the error with which its deadline ends it.
+//! The deadlines of all pending requests. Each request stores its own timeout error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,20 +6,20 @@ use std::sync::Arc;
 use crate::pending::Expirable;
 use crate::waiting::ended::EndedWaits;
 
-/// Waits that are over stay until there are at least so many in all.
+/// The minimum size for pruning completed requests.
 const PRUNE_COUNT_MIN: usize = 64;
 
-/// Sorted by deadline, then by arrival.
+/// Pending requests, ordered by deadline and then by arrival.
 #[derive(Default)]
 pub(crate) struct Deadlines {
     waits: BTreeMap<(u64, u64), Arc<dyn Expirable>>,
     count: u64,
-    /// How many waits were left when those that were over were dropped.
+    /// The number of requests that remained after the last pruning.
     pruned: usize,
 }
 
 impl Deadlines {
-    /// This wait ends at `deadline` at the latest.
+    /// Schedules `wait` to time out at `deadline`.
     pub(crate) fn add(&mut self, deadline: u64, wait: Arc<dyn Expirable>) {
         if self.waits.len() >= 2 * self.pruned.max(PRUNE_COUNT_MIN) {
             self.waits.retain(|_, wait| !wait.is_over());
@@ -29,13 +29,13 @@ impl Deadlines {
         self.waits.insert((deadline, self.count), wait);
     }
 
-    /// The earliest deadline; `u64::MAX` if there is none.
+    /// Returns the earliest deadline, or `u64::MAX` if there is none.
     pub(crate) fn earliest(&self) -> u64 {
         let first = self.waits.first_key_value();
         first.map_or(u64::MAX, |((deadline, _), _)| *deadline)
     }
 
-    /// Ends the waits whose time is over. Returns whether there were any.
+    /// Times out the requests that are due, and returns whether there were any.
     pub(crate) fn expire(&mut self, now: u64, ended: &mut EndedWaits) -> bool {
         let later = self.waits.split_off(&(now + 1, 0));
         let due = std::mem::replace(&mut self.waits, later).into_values();

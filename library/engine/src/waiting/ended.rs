@@ -1,19 +1,19 @@
-//! Waits that have ended, of whatever kind.
+//! Deferred completion of requests of any kind.
 
-/// Waits that have ended, each with its outcome, in the order in which their owners are woken.
+/// Completed requests and their outcomes, in the order in which their callers are woken.
 ///
-/// Waking runs code of users and executors, so it comes last in a step, with no lock held. Such code must not block:
-/// the replica waits for it.
+/// Waking runs user and executor code, so it is done at the end of a step, with no lock held. That
+/// code must not block, because it would block the replica.
 #[derive(Default)]
 pub struct EndedWaits(Vec<Box<dyn FnOnce() + Send>>);
 
 impl EndedWaits {
-    /// `wake` gives one owner its outcome.
+    /// Adds a callback that delivers one outcome.
     pub(crate) fn add(&mut self, wake: impl FnOnce() + Send + 'static) {
         self.0.push(Box::new(wake));
     }
 
-    /// Gives all owners their outcomes.
+    /// Delivers all outcomes.
     pub fn wake_all(self) {
         self.0.into_iter().for_each(|wake| wake());
     }

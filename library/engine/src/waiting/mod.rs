@@ -1,4 +1,4 @@
-//! The callers that wait: for proposals, reads, questions and changes of members. And their deadlines.
+//! Pending proposals, reads, leader queries and membership changes, and their deadlines.
 
 pub(crate) mod changes;
 pub(crate) mod deadlines;

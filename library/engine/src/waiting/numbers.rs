@@ -1,15 +1,16 @@
-//! The numbers that a replica gives to its proposals and questions.
+//! Request numbers for proposals and leader queries.
 
 use little_raft_core::prefix_of;
 
-/// Gives rising numbers. The upper half is a random prefix, and the lower half counts. If two processes draw the same prefix, the leader
-/// refuses the second.
+/// A generator of increasing numbers. The upper 32 bits are a random prefix, and the lower 32 bits
+/// are a counter. If two processes choose the same prefix, the leader rejects the second.
 pub struct Numbers {
     last: u64,
 }
 
 impl Numbers {
-    /// Returns two sources with different prefixes. `random` must come from the system, because a disk may be copied or wiped.
+    /// Returns two generators with different prefixes. `random` must come from the operating
+    /// system, because a disk may be copied or wiped.
     pub fn pair(random: u32) -> (Self, Self) {
         let first = u64::from(random >> 1) << 32;
         (
@@ -20,18 +21,18 @@ impl Numbers {
         )
     }
 
-    /// Returns the next number. If the lower half overflows, the next prefix begins.
+    /// Returns the next number. When the counter overflows, the prefix advances.
     pub fn take(&mut self) -> u64 {
         self.last += 1;
         self.last
     }
 
-    /// Whether the next number has the same prefix as this one.
+    /// Returns whether the next number has the same prefix as `number`.
     pub fn has_same_prefix(&self, number: u64) -> bool {
         prefix_of(self.last + 1) == prefix_of(number)
     }
 
-    /// Goes on with the next prefix, because the leader has refused the prefix of this number.
+    /// Advances to the next prefix, because the leader has rejected the prefix of `number`.
     pub fn change_prefix(&mut self, number: u64) {
         if self.has_same_prefix(number) {
             self.last |= u64::from(u32::MAX);

@@ -1,4 +1,4 @@
-//! The outcomes of proposals, and the users who wait for them.
+//! The outcomes of proposals, and their waiters.
 
 use std::fmt;
 
@@ -12,28 +12,31 @@ use crate::session::Session;
 pub enum Outcome<R> {
     /// A command's response.
     Response(R),
-    /// A session was registered under this name.
+    /// The id of a newly registered session.
     Session(u64),
 }
 
-/// How a proposal ended.
+/// The result of a proposal.
 pub type Ended<R> = Result<Outcome<R>, ProposeError>;
 
-/// A user who waits for an outcome.
+/// A caller that waits for the outcome of a proposal.
 pub enum Waiter<R> {
-    /// For a command's response.
+    /// Waits for a command's response.
     Response(Answer<R, ProposeError>),
-    /// For a command's response and its index.
+    /// Waits for a command's response and its index.
     Committed(Answer<Committed<R>, ProposeError>),
-    /// For a session.
+    /// Waits for a new session.
     Session(Answer<Session, ProposeError>),
 }
 
 impl<R> Waiter<R> {
-    /// Ends the wait with the outcome of the entry at `index`. Call it with no lock held.
+    /// Completes the request with the outcome of the entry at `index`. No lock may be held during
+    /// this call.
     ///
     /// # Panics
-    /// If it waits for something else: then it stood at the position of another's entry.
+    ///
+    /// Panics if the outcome is of a different kind, which means that the waiter was matched to the
+    /// wrong entry.
     pub fn end(self, index: u64, ended: Ended<R>) {
         match (self, ended) {
             (waiter, Err(error)) => waiter.fail(error),
@@ -46,7 +49,7 @@ impl<R> Waiter<R> {
         }
     }
 
-    /// Ends the wait with an error. Call it with no lock held.
+    /// Fails the request. No lock may be held during this call.
     pub fn fail(self, error: ProposeError) {
         match self {
             Self::Response(answer) => answer.send(Err(error)),
@@ -63,7 +66,7 @@ impl<R> fmt::Debug for Waiter<R> {
 }
 
 impl<R: Send + 'static> Waiter<R> {
-    /// The wait, whatever it is for.
+    /// Returns the handle for timing out the request.
     pub(crate) fn wait(&self) -> &dyn Wait<ProposeError> {
         match self {
             Self::Response(answer) => answer,

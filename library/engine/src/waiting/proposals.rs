@@ -1,17 +1,21 @@
-//! The commands of this replica's users, from the call until they are committed (safety rule 9 in `ARCHITECTURE.md`).
+//! Tracks this replica's proposals from submission until commit, so that each has exactly one
+//! outcome.
 //!
-//! An attempt is one transmission of a command. It has a number of its own, and goes to the leader of one term.
-//! Only that leader may append it, and the entry carries the number (`proposals.rs` in the core). So the log tells what became of
-//! the attempt, also after the leader's death:
+//! An *attempt* is one transmission of a command. It has a unique number, and is sent to the leader
+//! of one term. Only that leader may append it, and the entry carries the number (see
+//! `proposals.rs` in the core). The log therefore shows the outcome of an attempt, even after a
+//! leader failure:
 //!
-//! - An entry with its number and term is committed. The applier then answers the user.
-//! - An entry of a later term is committed first. Terms never fall along a log, so the attempt will never be applied. The command
-//!   is proposed again under a new number.
+//! - If an entry with its number and term is committed, the applier answers the caller.
+//! - If an entry of a later term is committed first, the attempt can never be applied, because
+//!   terms never decrease along the log. The command is then proposed again with a new number.
 //!
-//! A message may also be lost while the leader lives. Each attempt names the one before it, so the leader refuses the next one and
-//! says which are missing. If no next one comes for an election timeout, a no-op takes its place.
+//! A message can also be lost without a leader failure. Each attempt refers to its predecessor, so
+//! the leader rejects the next attempt and reports the gap. If there is no next attempt within an
+//! election timeout, a no-op is sent instead.
 //!
-//! The commands keep their order, because all attempts after a lost one are lost with it, and go again in the same order.
+//! Commands keep their order, because all attempts after a lost one are also lost, and are resent
+//! in the same order.
 
 use std::collections::VecDeque;
 use std::ops::RangeBounds;
@@ -31,20 +35,21 @@ use crate::waiting::submission::Submission;
 use crate::waiting::version_gate::VersionGate;
 use crate::{RETRY, after};
 
-/// The commands that are not committed yet. `sent` and then `unsent` have them in the order of the calls.
+/// The uncommitted commands. `sent` followed by `unsent` is the order of submission.
 pub struct Proposals<R> {
-    /// A leader may have these. Invariant: all were sent in `term`, and their numbers rise and have one prefix.
+    /// Attempts that a leader may have received. All were sent in `term`, and their numbers are
+    /// increasing and share a prefix.
     sent: VecDeque<Attempt<R>>,
     term: u64,
-    /// No leader has these.
+    /// Commands that no leader has.
     unsent: VecDeque<Submission<R>>,
     numbers: Numbers,
-    /// The bytes of both queues, and their bound.
+    /// The total size of both queues in bytes.
     bytes: usize,
     bytes_max: usize,
-    /// Nothing is sent before this time, because the leader has just refused an attempt that may succeed later.
+    /// The end of the backoff after a transient rejection. Nothing is sent before this time.
     retry_at: u64,
-    /// When a no-op is sent, if the last attempt is not in this replica's log by then.
+    /// The time at which to send a no-op if the last attempt has not reached the local log.
     noop_at: u64,
     /// Holds back the first unsent command, and with it all later ones.
     pub(crate) gate: VersionGate,
@@ -52,13 +57,13 @@ pub struct Proposals<R> {
 
 struct Attempt<R> {
     number: u64,
-    /// The index of its entry, once this replica's log has had that.
+    /// The index of its entry, once that has appeared in the local log.
     index: Option<u64>,
     submission: Submission<R>,
 }
 
 impl<R: Send + 'static> Proposals<R> {
-    /// At most `bytes_max` bytes of commands may wait.
+    /// Creates a queue that holds at most `bytes_max` bytes of commands.
     pub fn new(numbers: Numbers, bytes_max: usize) -> Self {
         Self {
             sent: VecDeque::new(),
@@ -73,7 +78,8 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Takes in a user's command, unless too much waits. One always fits.
+    /// Queues a command, or rejects it if the queue is full. An empty queue accepts a command of
+    /// any size.
     pub fn add(&mut self, mut submission: Submission<R>, ended: &mut EndedWaits) {
         let is_full = self.bytes > 0 && self.bytes + submission.bytes() > self.bytes_max;
         self.bytes += submission.bytes();
@@ -88,7 +94,7 @@ impl<R: Send + 'static> Proposals<R> {
         self.unsent.push_back(submission);
     }
 
-    /// Sends what is due to the leader.
+    /// Sends the commands that are due to the leader.
     pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, ended: &mut EndedWaits) {
         while self.send_at(raft) <= now.monotonic {
             self.term = raft.term();
@@ -129,10 +135,11 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Returns when [`send`](Self::send) has something to do; `u64::MAX` for never.
+    /// Returns when [`send`](Self::send) should next be called, or `u64::MAX` for never.
     pub fn send_at(&self, raft: &Raft) -> u64 {
         let last = self.sent.back();
-        // The outcome of the attempts with another term or prefix comes first. Otherwise later commands could overtake them.
+        // Wait for the outcome of attempts with a different term or prefix, so that later commands
+        // cannot overtake them.
         let may_follow = |last: &Attempt<R>| {
             self.term == raft.term() && self.numbers.has_same_prefix(last.number)
         };
@@ -158,7 +165,8 @@ impl<R: Send + 'static> Proposals<R> {
             .is_some_and(|submission| self.gate.needs_barrier(submission))
     }
 
-    /// Gives a proposal to the algorithm, to follow the last attempt. Returns its number.
+    /// Passes a proposal to the Raft core as the successor of the last attempt, and returns its
+    /// number.
     fn propose(&mut self, now: Now, raft: &mut RecordedRaft, mut proposal: Proposal) -> u64 {
         self.noop_at = after(now, raft.config().timing.election);
         let number = self.numbers.take();
@@ -167,14 +175,14 @@ impl<R: Send + 'static> Proposals<R> {
         number
     }
 
-    /// Notes the index of an entry that is appended to this replica's log, if it is one of the attempts.
-    /// Returns the stopwatch of that attempt, if it has one.
+    /// Records the index of an entry that was appended to the local log, if it is one of the
+    /// attempts. Returns that attempt's stopwatch, if any.
     pub fn appended(&mut self, entry: &Entry) -> Option<&Stopwatch> {
         let at = self
             .sent
             .binary_search_by_key(&entry.proposal, |attempt| attempt.number);
         let attempt = &mut self.sent[at.ok()?];
-        // Another replica may have drawn the same prefix.
+        // Another replica may have chosen the same prefix.
         let Submission { kind, checksum, .. } = attempt.submission;
         if (entry.position.term, entry.kind, entry.checksum) != (self.term, kind, checksum) {
             return None;
@@ -183,7 +191,8 @@ impl<R: Send + 'static> Proposals<R> {
         attempt.submission.stopwatch.as_ref()
     }
 
-    /// The entries up to `last` are committed, and go to the applier. Returns the users who wait for them.
+    /// Records that the entries up to `last` are committed, and returns their waiters for the
+    /// applier.
     pub fn committed(&mut self, last: Position, raft: &Raft) -> Waiting<R> {
         let mut waiting = Waiting::new();
         // Another leader's entry may have replaced the attempt at its index.
@@ -194,7 +203,7 @@ impl<R: Send + 'static> Proposals<R> {
             .front()
             .and_then(|attempt| attempt.index.filter(is_committed))
         {
-            let submission = self.sent.pop_front().expect("looked at above").submission;
+            let submission = self.sent.pop_front().expect("queue should not be empty").submission;
             self.bytes -= submission.bytes();
             waiting.push_back((index, submission.waiter));
         }
@@ -204,7 +213,8 @@ impl<R: Send + 'static> Proposals<R> {
         waiting
     }
 
-    /// The proposal with this number will never be appended. Nor will the attempts that were to follow it.
+    /// Handles the rejection of the proposal with this number. Neither it nor its successors will
+    /// be appended.
     pub fn refused(&mut self, now: Now, number: u64, refusal: &Refusal, ended: &mut EndedWaits) {
         let last_safe = match *refusal {
             Refusal::Gap(last_appended) => last_appended,
@@ -215,7 +225,8 @@ impl<R: Send + 'static> Proposals<R> {
             _ => number.saturating_sub(1),
         };
         let first_lost = self.sent.partition_point(|attempt| attempt.number <= last_safe);
-        // The refusal may be of an attempt that was taken back already, or of no command at all.
+        // The rejection may be for an attempt that was already requeued, or for a proposal that is
+        // not a command.
         let is_ours =
             |attempt: &Attempt<R>| attempt.number <= number && prefix_of(attempt.number) == prefix_of(number);
         if !self.sent.get(first_lost).is_some_and(is_ours) {
@@ -232,25 +243,27 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// A snapshot takes the place of the entries up to `last`. It doesn't tell which attempts were among them.
+    /// Handles a snapshot that replaces the entries up to `last`. It does not show which attempts
+    /// were among them.
     pub fn covered_by_snapshot(&mut self, last: Position, ended: &mut EndedWaits) {
         if last.term >= self.term {
             let first_after = self.sent.iter().position(|attempt| attempt.index > Some(last.index));
             let unknown = ProposeError::Unknown(UnknownCause::Snapshot);
             self.fail_sent(..first_after.unwrap_or(self.sent.len()), unknown, ended);
         }
-        // The last entry of a snapshot is committed, like any other that is applied.
+        // A snapshot's last entry is committed, so attempts of an earlier term that follow it are
+        // lost.
         if last.term > self.term {
             self.take_back(0);
         }
     }
 
-    /// There is another leader, which need not be waited for.
+    /// Cancels the backoff, which only applied to the previous leader.
     pub fn leader_changed(&mut self) {
         self.retry_at = 0;
     }
 
-    /// Moves the attempts from this place on back to the unsent commands. They will never be applied.
+    /// Requeues the commands of the attempts from `first_lost` on, which will never be applied.
     fn take_back(&mut self, first_lost: usize) {
         for Attempt { submission, .. } in self.sent.drain(first_lost..).rev() {
             if submission.waiter.wait().is_over() {
@@ -265,7 +278,8 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Forgets the commands whose time is over. An attempt stays until it is the oldest, because the next one names it.
+    /// Removes the commands that have timed out. An attempt is kept until it is the oldest, because
+    /// its successor refers to it.
     pub fn forget_expired(&mut self) {
         let mut keep = |submission: &Submission<R>| {
             let is_over = submission.waiter.wait().is_over();
@@ -278,14 +292,14 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Sets the error for the commands that no leader has when their time is over.
+    /// Sets the timeout error of the unsent commands.
     pub fn explain_no_leader(&self, error: &ProposeError) {
         for submission in &self.unsent {
             submission.waiter.wait().set_timeout_error(error.clone());
         }
     }
 
-    /// Ends all waits, because the replica stops.
+    /// Fails all proposals, because the replica is stopping.
     pub fn stop(&mut self, error: &ProposeError, ended: &mut EndedWaits) {
         self.fail_sent(.., ProposeError::Unknown(UnknownCause::Stopped), ended);
         for submission in std::mem::take(&mut self.unsent) {
@@ -293,7 +307,7 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Returns how many commands wait.
+    /// Returns the number of pending commands.
     pub fn open(&self) -> usize {
         self.sent.len() + self.unsent.len()
     }

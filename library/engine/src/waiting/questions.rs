@@ -1,4 +1,5 @@
-//! Questions to the leader's state machine: those that users ask here, and those that this leader has to answer.
+//! Leader queries: those that local callers have sent, and those that this replica must answer as
+//! the leader.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,19 +12,20 @@ use crate::pending::{Answer, Wait};
 use crate::recorded::RecordedRaft;
 use crate::waiting::ended::EndedWaits;
 
-/// The most questions of this replica's users that may wait (rule 12).
+/// The maximum number of pending queries from local callers.
 const COUNT_MAX: usize = 1 << 14;
 
-/// The questions that are not answered yet.
+/// The unanswered leader queries.
 #[derive(Default)]
 pub struct Questions {
-    /// The questions of this replica's users, by number.
+    /// The queries from local callers, by number.
     asked: BTreeMap<u64, (Bytes, Answer<Bytes, ReadError>)>,
-    /// The sum of their lengths.
+    /// Their total size in bytes.
     bytes: usize,
-    /// When they are asked again. A question or its answer may be lost, with the leader or without.
+    /// The time at which to resend them. A query or its response can be lost, with or without a
+    /// leader failure.
     repeat_at: u64,
-    /// The questions to this leader that wait until their index is applied.
+    /// Queries to this leader that wait for their index to be applied.
     to_answer: VecDeque<Question>,
 }
 
@@ -34,7 +36,7 @@ impl Questions {
         self.asked.len() < COUNT_MAX && !is_full
     }
 
-    /// Asks the leader a user's question.
+    /// Sends a caller's query to the leader.
     pub fn ask(
         &mut self,
         now: Now,
@@ -52,7 +54,7 @@ impl Questions {
         self.asked.insert(number, (question, answer));
     }
 
-    /// Asks all questions again.
+    /// Resends all pending queries.
     pub fn repeat(&mut self, now: Now, raft: &mut RecordedRaft) {
         self.repeat_at = after(now, raft.config().timing.election);
         for (number, (question, _)) in &self.asked {
@@ -60,7 +62,7 @@ impl Questions {
         }
     }
 
-    /// Returns when the questions are to be asked again; `u64::MAX` if there are none.
+    /// Returns when to resend the queries, or `u64::MAX` if there are none.
     pub fn repeat_at(&self) -> u64 {
         if self.asked.is_empty() {
             u64::MAX
@@ -69,7 +71,7 @@ impl Questions {
         }
     }
 
-    /// Gives the leader's answer to the user, if one still waits for it.
+    /// Delivers the leader's response, if the caller is still waiting.
     pub fn answered(&mut self, number: u64, text: Bytes, ended: &mut EndedWaits) {
         if let Some((question, answer)) = self.asked.remove(&number) {
             self.bytes -= question.len();
@@ -77,18 +79,19 @@ impl Questions {
         }
     }
 
-    /// Adds a question to this leader.
+    /// Queues a query that this leader has received.
     pub fn add(&mut self, question: Question) {
         self.to_answer.push_back(question);
     }
 
-    /// Takes out the questions whose index is at most `applying`, the last index that the applier was given.
+    /// Removes and returns the queries whose index is at most `applying`, the last index passed to
+    /// the applier.
     pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = Question> {
         let count = self.to_answer.partition_point(|query| query.index <= applying);
         self.to_answer.drain(..count)
     }
 
-    /// Forgets the questions whose time is over.
+    /// Removes the queries that have timed out.
     pub fn forget_expired(&mut self) {
         self.asked.retain(|_, (_, answer)| !answer.is_over());
         self.bytes = self
@@ -98,7 +101,7 @@ impl Questions {
             .sum();
     }
 
-    /// Fails all questions of this replica's users, because the engine stops.
+    /// Fails all queries from local callers, because the engine is stopping.
     pub fn stop(&mut self, error: &ReadError, ended: &mut EndedWaits) {
         for (_, answer) in std::mem::take(&mut self.asked).into_values() {
             let error = error.clone();
@@ -106,7 +109,7 @@ impl Questions {
         }
     }
 
-    /// Returns how many users wait.
+    /// Returns the number of pending queries from local callers.
     pub fn open(&self) -> usize {
         self.asked.len()
     }

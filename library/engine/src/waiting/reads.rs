@@ -1,4 +1,5 @@
-//! The reads that wait: first for a read index from the algorithm, then until that index is applied (rule 8).
+//! Pending linearizable reads. Each waits for a read index from the Raft core, and then for that
+//! index to be applied.
 
 use std::collections::VecDeque;
 
@@ -9,29 +10,29 @@ use crate::pending::Wait;
 use crate::recorded::RecordedRaft;
 use crate::waiting::ended::EndedWaits;
 
-/// A read of the state machine, run once it may be served.
+/// A read of the state machine, which runs once it is safe to serve.
 pub trait ReadTask<M>: Send {
     /// Reads the state machine, which has applied all entries up to `applied`.
     fn run(self: Box<Self>, machine: &M, applied: u64);
-    /// Ends the read with an error.
+    /// Fails the read.
     fn fail(self: Box<Self>, error: ReadError);
-    /// The wait of its user.
+    /// Returns the handle for timing out the read.
     fn wait(&self) -> &dyn Wait<ReadError>;
 }
 
-/// The reads that are not served yet.
+/// The reads that have not been served yet.
 pub struct Reads<M> {
     /// Reads that wait for a leader, in order of arrival.
     unsent: VecDeque<Box<dyn ReadTask<M>>>,
-    /// Reads that the algorithm was asked about, in rising order of tickets.
+    /// Reads that wait for a read index, ordered by ticket.
     asked: VecDeque<(u64, Box<dyn ReadTask<M>>)>,
-    /// Reads that have their index, in rising order of it.
+    /// Reads that wait for their index to be applied, ordered by index.
     confirmed: VecDeque<(u64, Box<dyn ReadTask<M>>)>,
     last_ticket: u64,
 }
 
 impl<M: 'static> Reads<M> {
-    /// No reads.
+    /// Creates an empty queue.
     pub fn new() -> Self {
         Self {
             unsent: VecDeque::new(),
@@ -47,7 +48,8 @@ impl<M: 'static> Reads<M> {
         self.unsent.push_back(task);
     }
 
-    /// Asks the algorithm about the new reads, once a leader is known. The algorithm asks the next leader again by itself.
+    /// Requests read indices for new reads, if a leader is known. The core repeats the requests
+    /// after a leader change.
     pub fn send(&mut self, now: Now, raft: &mut RecordedRaft) {
         if raft.leader().is_none() {
             return;
@@ -58,20 +60,20 @@ impl<M: 'static> Reads<M> {
         }
     }
 
-    /// Asks the algorithm for a read index. Returns the ticket.
+    /// Requests a read index from the core, and returns the ticket.
     pub fn ask(&mut self, now: Now, raft: &mut RecordedRaft) -> u64 {
         self.last_ticket += 1;
         raft.step(now, Input::Read(self.last_ticket));
         self.last_ticket
     }
 
-    /// Takes out the read that the algorithm has answered, if it still waits.
+    /// Removes and returns the read with this ticket, if it is still pending.
     pub fn answered(&mut self, ticket: u64) -> Option<Box<dyn ReadTask<M>>> {
         let at = self.asked.binary_search_by_key(&ticket, |(key, _)| *key);
         self.asked.remove(at.ok()?).map(|(_, task)| task)
     }
 
-    /// Adds a read that is served once `index` is applied, whoever leads.
+    /// Adds a read that is served once `index` is applied, regardless of leader changes.
     pub fn await_index(&mut self, index: u64, task: Box<dyn ReadTask<M>>) {
         task.wait()
             .set_timeout_error(ReadError::NotReached { index });
@@ -84,33 +86,34 @@ impl<M: 'static> Reads<M> {
         self.confirmed.front().map(|(index, _)| *index)
     }
 
-    /// Takes out the reads whose index is at most `applying`, the last index that the applier was given.
+    /// Removes and returns the reads whose index is at most `applying`, the last index passed to
+    /// the applier.
     pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = Box<dyn ReadTask<M>>> {
         let count = self.confirmed.partition_point(|(read_index, _)| *read_index <= applying);
         let ready = self.confirmed.drain(..count).map(|(_, task)| task);
         ready.inspect(|task| task.wait().set_timeout_error(ReadError::MachineBusy))
     }
 
-    /// Forgets the reads whose time is over.
+    /// Removes the reads that have timed out.
     pub fn forget_expired(&mut self) {
         self.unsent.retain(|task| !task.wait().is_over());
         self.asked.retain(|(_, task)| !task.wait().is_over());
         self.confirmed.retain(|(_, task)| !task.wait().is_over());
     }
 
-    /// Sets the error for the reads that no leader has confirmed when their time is over.
+    /// Sets the timeout error of the reads that no leader has confirmed yet.
     pub fn explain_no_leader(&self, error: &ReadError) {
         for task in self.asked.iter().map(|(_, task)| task).chain(&self.unsent) {
             task.wait().set_timeout_error(error.clone());
         }
     }
 
-    /// Returns how many reads wait.
+    /// Returns the number of pending reads.
     pub fn open(&self) -> usize {
         self.unsent.len() + self.asked.len() + self.confirmed.len()
     }
 
-    /// Ends all of them, because the replica stops.
+    /// Fails all reads, because the replica is stopping.
     pub fn stop(&mut self, error: &ReadError, ended: &mut EndedWaits) {
         let numbered = self.asked.drain(..).chain(self.confirmed.drain(..));
         for task in numbered.map(|(_, task)| task).chain(self.unsent.drain(..)) {

@@ -1,4 +1,4 @@
-//! A command as a user gives it to the engine.
+//! A command submitted to the engine.
 
 use std::time::Duration;
 
@@ -10,38 +10,38 @@ use crate::pending::Answer;
 use crate::stopwatch::Stopwatch;
 use crate::waiting::outcome::Waiter;
 
-/// A command and the user who waits for it. The engine proposes it, more than once if an attempt is lost.
+/// A command and its waiter. The engine proposes it again if an attempt is lost.
 #[derive(Debug)]
 pub struct Submission<R> {
     /// The kind of the entry.
     pub kind: EntryKind,
     /// The command.
     pub payload: Bytes,
-    /// CRC-32C of it.
+    /// The CRC-32C of the payload.
     pub checksum: u32,
-    /// Only the leader of this term may append it.
+    /// If set, only the leader of this term may append the command.
     pub term: Option<u64>,
     /// The lowest cluster version at which it may be appended.
     pub min_version: u32,
     /// The last version barrier that was requested before it arrived.
     pub(super) previous_barrier: u64,
-    /// How long its wait may take, if not as long as all others.
+    /// The timeout, if it differs from the default.
     pub within: Option<Duration>,
-    /// When the user gave it, on the monotonic clock, if that is known.
+    /// The monotonic time of submission, if known.
     pub given_at: Option<u64>,
-    /// It is told how far the command has come, if the user wants to know.
+    /// Records the command's progress, if the caller requested that.
     pub stopwatch: Option<Stopwatch>,
-    /// The user who waits for the outcome.
+    /// Receives the outcome.
     pub waiter: Waiter<R>,
 }
 
 impl<R> Submission<R> {
-    /// A command for the state machine.
+    /// Creates a submission for a state machine command.
     pub fn command(payload: Bytes, answer: Answer<R, ProposeError>) -> Self {
         Self::new(EntryKind::Command, payload, Waiter::Response(answer))
     }
 
-    /// An entry of any kind.
+    /// Creates a submission for an entry of any kind.
     pub fn new(kind: EntryKind, payload: Bytes, waiter: Waiter<R>) -> Self {
         Self {
             kind,
@@ -57,7 +57,7 @@ impl<R> Submission<R> {
         }
     }
 
-    /// The bytes of memory that it takes while it waits, roughly.
+    /// Returns its approximate memory use in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.payload.len() + 256
     }

@@ -8,7 +8,8 @@
 use crate::error::ProposeError;
 use crate::waiting::submission::Submission;
 
-/// The applied cluster version, and the progress of the barriers, which are named by their tickets.
+/// The applied cluster version, and the progress of the barriers, which are identified by their
+/// tickets.
 #[derive(Default)]
 pub(crate) struct VersionGate {
     pub(crate) version: u32,

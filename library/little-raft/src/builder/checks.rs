@@ -1,4 +1,4 @@
-//! The checks of a description, before anything is opened.
+//! Validates the builder's settings before anything is opened.
 
 use little_raft_core::{Member, ReplicaId};
 use little_raft_engine::raw::Kind;
@@ -10,7 +10,7 @@ use little_raft_engine::identity::meaning;
 use little_raft_engine::raw::RawStateMachine;
 
 impl<M: RawStateMachine> Builder<M> {
-    /// Completes the description, or says what is wrong with it.
+    /// Fills in derived settings, and returns an error if the settings are invalid.
     pub(super) fn check(&mut self) -> Result<(), StartError> {
         self.joins |= self.bootstrap.wait_to_be_added;
         if self.joins && !self.members.iter().any(|member| member.id == self.id) {
@@ -39,7 +39,7 @@ impl<M: RawStateMachine> Builder<M> {
         self.timing.check().map_err(StartError::Config)
     }
 
-    /// The built-in cluster dials them.
+    /// Checks that the addresses are distinct and that the TCP transport can dial them.
     fn check_addresses(&self) -> Result<(), StartError> {
         if let Some(address) = self.address.iter().find(|address| !is_host_and_port(address)) {
             let (id, address) = (self.id, address.clone());

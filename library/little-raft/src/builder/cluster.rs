@@ -1,4 +1,4 @@
-//! The cluster of a replica: the given one, or TCP.
+//! Creates the replica's transport, which is either the custom one or TCP.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use little_raft_engine::error::StartError;
 use little_raft_engine::raw::RawStateMachine;
 
 impl<M: RawStateMachine> Builder<M> {
-    /// Returns the cluster, which has not started yet.
+    /// Returns the transport, which has not been started yet.
     pub(super) fn create_cluster(
         &self,
         identity: &Identity,
@@ -23,7 +23,7 @@ impl<M: RawStateMachine> Builder<M> {
         let addresses: BTreeMap<ReplicaId, String> = self
             .members
             .iter()
-            // A recovered replica does not dial the members of the lost group.
+            // After quorum-loss recovery, do not dial the members of the old cluster.
             .filter(|member| !is_recovered || member.id == self.id)
             .map(|member| (member.id, member.address.clone()))
             .collect();

@@ -1,4 +1,4 @@
-//! The start of a member that has lost data, or some of it.
+//! Starts a member that has lost some or all of its data.
 
 use std::time::Duration;
 
@@ -17,27 +17,29 @@ use little_raft_engine::error::StartError;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{Identity, Storage};
 
-/// An initial member that must not begin without the others waits this long for them: a hundred years.
+/// The bootstrap wait (100 years) of an initial member that must not start without all the others.
 pub(super) const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// A storage that is open, the identity that was asked of it, and the mark as it is to be now.
+/// An open storage, the identity that it was opened with, and the updated member file.
 pub(super) type Open = (Opening, Identity, Option<Mark>);
 
 impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as
     /// [`options`](Self::options).
     ///
-    /// When a replica finds that its log, a snapshot or its state is corrupt, or that its state has
-    /// diverged, it drops the state machine, moves the affected data aside, calls the factory again
-    /// and catches up from the other members. Its [`Replica`](crate::Replica) handles stay valid.
-    /// Requests fail with [`Repairing`](crate::error::ProposeError::Repairing) until it runs again,
-    /// and [`Status::repair`](crate::status::Status::repair) shows the cause.
+    /// When a replica detects that its log, a snapshot or its state is corrupt, or that its state
+    /// has diverged, it drops the state machine, moves the affected data aside, calls the factory
+    /// again and catches up from the other members. Its [`Replica`](crate::Replica) handles stay
+    /// valid. During the repair, requests fail with
+    /// [`Repairing`](crate::error::ProposeError::Repairing), and
+    /// [`Status::repair`](crate::status::Status::repair) shows the cause.
     ///
-    /// Data is only given up if the cluster can replace it. A corrupt state or snapshot needs one
-    /// other member, and anything else needs a majority of the others. If they do not respond
-    /// within 30 election timeouts, the replica keeps its data and stops, or fails to start.
+    /// Data is discarded only if the cluster can replace it. Repairing a corrupt state or snapshot
+    /// requires one other member, and any other repair requires a majority of the other members. If
+    /// they do not respond within 30 election timeouts, the replica keeps its data and stops, or
+    /// fails to start.
     ///
-    /// Repairing corruption requires the built-in storage, and a transport that implements
+    /// Repairing corruption also requires the built-in storage and a transport that implements
     /// [`Cluster::request`](crate::Cluster::request). A replica that starts empty needs neither.
     ///
     /// ```
@@ -93,11 +95,12 @@ impl<M: RawStateMachine> Builder<M> {
         Ok((opening, bootstrap, mark))
     }
 
-    /// Returns the identity to ask of the storage, and the mark as it is to be now.
+    /// Returns the identity to open the storage with, and the updated member file.
     fn identify(&mut self, storage: &dyn Storage) -> Result<(Identity, Option<Mark>), StartError> {
         let mark = self.healing.as_ref().map(Healing::former_mark);
         let mut mark = mark.transpose()?.flatten();
-        // Rule 13: an empty former member begins a new group only together with all others. Any of them may have the data.
+        // A wiped disk is a new identity. A former member that is now empty may bootstrap only
+        // together with all other members, because any of them may still have the data.
         self.bootstrap.wait_for_all |= mark.is_some();
         let (cluster, initial_members) = match &mut mark {
             Some(mark) => self.cluster_of_former_member(storage, mark)?,
@@ -113,7 +116,7 @@ impl<M: RawStateMachine> Builder<M> {
         Ok((bootstrap, mark))
     }
 
-    /// Returns the cluster and the initial members for a directory in which a member has lived.
+    /// Returns the cluster id and the initial members for a directory that has a member file.
     fn cluster_of_former_member(
         &self,
         storage: &dyn Storage,
@@ -122,7 +125,7 @@ impl<M: RawStateMachine> Builder<M> {
         let (id, cluster) = (mark.identity.replica, mark.identity.cluster);
         let joins_again = Ok((cluster, Vec::new()));
         if let Some(recorded) = storage.identity()? {
-            // An earlier start has joined again, whatever the description says.
+            // An earlier start has rejoined the cluster, which overrides the settings.
             let has_healed = !mark.repairs.is_empty() && recorded.initial_members.is_empty();
             return match has_healed && recorded.cluster == cluster {
                 true => joins_again,
@@ -132,7 +135,7 @@ impl<M: RawStateMachine> Builder<M> {
         if !mark.is_healing() {
             mark.begin_repair("its data directory was empty".into(), now(), None);
         }
-        let healing = self.healing.as_ref().expect("it has given the mark");
+        let healing = self.healing.as_ref().expect("a member file implies that self-healing is enabled");
         let is_group_up = || id == self.id && healing.is_group_up(mark);
         let is_described = |member: &Member| self.members.iter().any(|configured| configured.id == member.id);
         let waits_for_all_former = mark.members.members.iter().all(is_described);
@@ -155,7 +158,8 @@ impl<M: RawStateMachine> Builder<M> {
 
 #[cfg(feature = "wal")]
 impl<M: RawStateMachine> Builder<M> {
-    /// Returns whether the state that this error is about has come from another member.
+    /// Fetches the state from another member if `error` reports it as corrupt. Returns `true` on
+    /// success.
     fn fetch_state(&mut self, machine: &M, error: &StartError) -> Result<bool, StartError> {
         let (Some(healing), StartError::Damaged(text)) = (self.healing.clone(), error) else {
             return Ok(false);
@@ -164,7 +168,8 @@ impl<M: RawStateMachine> Builder<M> {
         let (bootstrap, Some(mark)) = self.identify(&*storage)? else {
             return Ok(false);
         };
-        // The directory may have been recovered or restored since. The marked members are then those of the lost group.
+        // If the directory has since been recovered or restored, the member file describes the old
+        // cluster.
         if storage
             .identity()?
             .is_none_or(|stored| stored.cluster != mark.identity.cluster)
@@ -177,7 +182,7 @@ impl<M: RawStateMachine> Builder<M> {
         Ok(self.has_healed(healing.fetch_state(mark, &missing, &damage)))
     }
 
-    /// Returns whether the corrupt data was moved aside.
+    /// Moves the corrupt data aside, and returns `true` on success.
     pub(super) fn repair(&self, damage: &Damage) -> bool {
         let healing = self.healing.as_ref();
         healing.is_some_and(|healing| self.has_healed(healing.repair(damage)))
@@ -187,7 +192,7 @@ impl<M: RawStateMachine> Builder<M> {
         match &outcome {
             Ok(()) | Err(HealError::Alone) => {}
             Err(_) if self.interrupt.is_set() => {}
-            Err(why) => tracing::error!(id = %self.id, "this member can't heal: {why}"),
+            Err(why) => tracing::error!(id = %self.id, "cannot repair this member: {why}"),
         }
         outcome.is_ok()
     }

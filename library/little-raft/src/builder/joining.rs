@@ -13,7 +13,7 @@ use crate::client::request::Newcomer;
 use crate::transport::Cluster;
 
 impl<M: RawStateMachine> Builder<M> {
-    /// Returns the id of the cluster that this replica joins. Later starts find it in the storage.
+    /// Returns the id of the cluster to join. After the first start, it is read from storage.
     pub(super) fn cluster_to_join(&self, storage: &dyn Storage) -> Result<u64, StartError> {
         if let Some(identity) = storage.identity()? {
             return Ok(identity.cluster);
@@ -33,8 +33,8 @@ impl<M: RawStateMachine> Builder<M> {
         join(&*self.requester(), &addresses, newcomer.as_ref(), timeout)
     }
 
-    /// Returns a transport for requests before the start. TCP is only bound once the storage is
-    /// open, because its handshake needs the replica's identity.
+    /// Returns a transport for requests that precede startup. TCP is bound only after the storage
+    /// is open, because its handshake needs the replica's identity.
     fn requester(&self) -> Arc<dyn Cluster> {
         #[cfg(feature = "net")]
         let dialer = Dialer::new(self.tls.clone());

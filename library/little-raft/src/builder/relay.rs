@@ -14,7 +14,7 @@ use little_raft_engine::event::Event;
 
 use crate::transport::{self, Cluster, Deliver, Inbox};
 
-/// Owns a custom transport. Dropping it drops the transport, even if links remain.
+/// The owner of a custom transport. Dropping it drops the transport, even if links remain.
 pub(super) struct Relay(Arc<Shared>);
 
 struct Shared {
@@ -28,11 +28,11 @@ struct Transport {
     is_started: bool,
 }
 
-/// The inbox of the runtime that is running, if any.
+/// The inbox of the current runtime, if any.
 #[derive(Default)]
 struct CurrentInbox(RwLock<Option<Inbox>>);
 
-/// A handle of the transport. Once started, it receives the incoming traffic until it is dropped.
+/// A handle to the transport. Once started, it receives all incoming traffic until it is dropped.
 struct Link {
     shared: Arc<Shared>,
     is_started: bool,
@@ -60,7 +60,7 @@ impl Relay {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        // This waits for a request that an interrupted repair has left behind.
+        // Taking the lock waits for any request that an interrupted repair still has in flight.
         let transport = write(&self.0.transport).take();
         drop(transport);
     }

@@ -10,7 +10,7 @@ use little_raft_engine::raw::RawStateMachine;
 
 use super::Builder;
 
-/// Replaces `<data_dir>/state` for a binary that has its own directory layout.
+/// A custom directory layout, which replaces `<data_dir>/state`.
 pub(super) struct Layout {
     /// The member's directory, which contains the data directory and the state.
     pub(super) dir: PathBuf,

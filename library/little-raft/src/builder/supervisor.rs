@@ -1,8 +1,8 @@
-//! Starts a replica, and repairs and restarts it when its data turns out to be corrupt.
+//! Starts a replica, and repairs and restarts it when its data is corrupt.
 //!
-//! Corruption is handled in the same way at startup and later: the runtime ends, the state machine
-//! is dropped, `heal` moves the corrupt data aside if that is safe, and a new runtime starts with a
-//! new state machine from the factory.
+//! Corruption is handled in the same way at startup and at run time: the runtime ends, the state
+//! machine is dropped, `heal` moves the corrupt data aside if that is safe, and a new runtime
+//! starts with a new state machine from the factory.
 
 use std::mem::discriminant;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,7 +29,7 @@ pub(super) struct Started<M: RawStateMachine> {
     pub(super) command_bytes_max: usize,
 }
 
-/// Owns everything that is needed to start a replica again.
+/// The settings and the factory that are needed to restart a replica.
 pub(super) struct Supervisor<M> {
     settings: Builder<M>,
     factory: Factory<M>,
@@ -41,7 +41,7 @@ impl<M: RawStateMachine> Supervisor<M> {
         settings: Builder<M>,
         factory: Factory<M>,
     ) -> Result<Replica<M>, StartError> {
-        // The thread is spawned first, so that a failure leaves no runtime behind.
+        // Spawn the thread first, so that a spawn failure does not leak a running runtime.
         let (sender, receiver) = mpsc::sync_channel::<(Self, Arc<Lifecycle<M>>, WeakReplica<M>)>(1);
         let thread = thread::Builder::new().name("raft-supervisor".into());
         let spawned = thread.spawn(move || {
@@ -58,7 +58,7 @@ impl<M: RawStateMachine> Supervisor<M> {
         let replica = Replica::new(lifecycle.clone(), started.command_bytes_max, has_hosts);
         replica.answer_callers(crate::serving::answer);
         let sent = sender.send((supervisor, lifecycle, replica.downgrade()));
-        assert!(sent.is_ok(), "the thread waits for its supervisor");
+        assert!(sent.is_ok(), "supervisor thread should still be waiting");
         Ok(replica)
     }
 
@@ -83,7 +83,8 @@ impl<M: RawStateMachine> Supervisor<M> {
         lifecycle.finish();
     }
 
-    /// Repairs the corruption that has ended a runtime. An error is the final stop reason.
+    /// Repairs the corruption that ended a runtime, and starts a new one. An error is the final
+    /// stop reason.
     fn restart(&mut self, reason: StopReason) -> Result<Arc<Runtime<M>>, StopReason> {
         if !Damage::of(&reason).is_some_and(|damage| self.repair(&damage)) {
             return Err(reason);
@@ -99,7 +100,8 @@ impl<M: RawStateMachine> Supervisor<M> {
         }
     }
 
-    /// Starts a runtime. The log and the state may both be corrupt, and each is repaired once.
+    /// Starts a runtime. The log and the state may both be corrupt, so each is repaired at most
+    /// once.
     fn start_or_repair(&mut self) -> Result<Started<M>, StartError> {
         let mut repaired = Vec::new();
         loop {
@@ -119,7 +121,8 @@ impl<M: RawStateMachine> Supervisor<M> {
     }
 
     fn start_once(&mut self) -> Result<Started<M>, StartError> {
-        // The factory must not create files in place of a volume that is not mounted.
+        // Check first that the volume is mounted, so that the factory does not create files in the
+        // bare mount point.
         if let Some(healing) = &self.settings.healing {
             healing.former_mark()?;
         }
@@ -130,8 +133,8 @@ impl<M: RawStateMachine> Supervisor<M> {
         self.settings.start_runtime(machine)
     }
 
-    /// Returns whether the corrupt data was moved aside and the replica is to start again. The
-    /// state machine must have been dropped.
+    /// Moves the corrupt data aside, and returns `true` if the replica should restart. The state
+    /// machine must already have been dropped.
     fn repair(&mut self, damage: &Damage) -> bool {
         if let Some(hook) = &mut self.settings.before_repair {
             hook();

@@ -1,4 +1,4 @@
-//! The requesting half of the TCP transport, for callers that do not listen.
+//! The client side of the TCP transport, for callers that do not listen.
 
 use std::io;
 #[cfg(feature = "net")]
@@ -12,7 +12,7 @@ use little_raft_net::{Callers, Options, Tls};
 
 use crate::transport::{Cluster, Inbox};
 
-/// A transport that only sends requests, over TCP. Without the feature `net`, all requests fail as
+/// A transport that only sends requests, over TCP. Without the `net` feature, all requests fail as
 /// unsupported.
 #[derive(Default)]
 pub(crate) struct Dialer {

@@ -1,4 +1,4 @@
-//! An in-process transport whose links can be cut.
+//! An in-process transport that can simulate network partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -12,15 +12,15 @@ use little_raft_core::{Member, Message, ReplicaId};
 
 use crate::transport::{Cluster, Inbox};
 
-/// Connects the replicas of one process, by passing each message directly to its recipient.
+/// An in-process transport that passes each message directly to its recipient.
 ///
-/// It supports [requests](Cluster::request), for which an address is any non-empty string that a
-/// member has in the membership.
+/// It also supports [requests](Cluster::request). Any non-empty string can serve as a member's
+/// address.
 ///
 /// ```
 /// # use little_raft::cluster::MemoryCluster;
 /// let hub = MemoryCluster::new();
-/// let first = hub.link(1); // for `Builder::cluster`
+/// let first = hub.link(1); // pass this to `Builder::cluster`
 /// hub.cut(1, 2);
 /// hub.heal();
 /// # let _ = first;
@@ -32,7 +32,7 @@ pub struct MemoryCluster {
 
 #[derive(Default)]
 struct Hub {
-    /// Counts the changes, so that a link need not look at what has not changed.
+    /// Incremented on every change, so that links can cache their routes.
     version: AtomicU64,
     links: Mutex<Links>,
 }
@@ -40,13 +40,14 @@ struct Hub {
 #[derive(Default)]
 struct Links {
     inboxes: BTreeMap<ReplicaId, Inbox>,
-    /// Each replica registers only its own address, which a lagging peer therefore cannot revert.
+    /// The replica at each address. A replica registers only its own address, so that a lagging
+    /// peer cannot revert it.
     addresses: BTreeMap<String, ReplicaId>,
     cut: BTreeSet<(ReplicaId, ReplicaId)>,
 }
 
 impl MemoryCluster {
-    /// A hub that nobody is connected to yet.
+    /// Creates a network with no replicas.
     pub fn new() -> Self {
         Self::default()
     }
@@ -62,7 +63,7 @@ impl MemoryCluster {
         }
     }
 
-    /// Loses all that `from` sends to `to`, from now on. One direction only.
+    /// Drops all further messages from `from` to `to`. The opposite direction is unaffected.
     pub fn cut(&self, from: impl Into<ReplicaId>, to: impl Into<ReplicaId>) {
         let link = (from.into(), to.into());
         self.change(|links| {
@@ -70,7 +71,7 @@ impl MemoryCluster {
         });
     }
 
-    /// Cuts all links of `id`, in both directions.
+    /// Drops all further messages to and from `id`.
     pub fn isolate(&self, id: impl Into<ReplicaId>) {
         let id = id.into();
         self.change(|links| {
@@ -80,7 +81,7 @@ impl MemoryCluster {
         });
     }
 
-    /// Mends all links.
+    /// Restores all links.
     pub fn heal(&self) {
         self.change(|links| links.cut.clear());
     }
@@ -109,7 +110,7 @@ struct MemoryLink {
     routes: Mutex<Routes>,
 }
 
-/// A cache of the replicas that a link reaches, so that links do not contend for the hub's lock.
+/// A cache of the reachable replicas, which avoids contention on the hub's lock.
 #[derive(Default)]
 struct Routes {
     inboxes: BTreeMap<ReplicaId, Inbox>,

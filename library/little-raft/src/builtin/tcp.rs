@@ -1,4 +1,4 @@
-//! The built-in cluster: TCP.
+//! The built-in TCP transport.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,7 +16,7 @@ use little_raft_net::{
 use crate::transport::{Cluster, Inbox};
 use little_raft_engine::event::Event;
 
-/// Replicas that talk through TCP, a connection a direction and peer.
+/// The TCP transport, which uses one connection per peer and direction.
 pub struct TcpCluster {
     listener: Option<Listener>,
     tcp: Option<Tcp>,
@@ -26,7 +26,7 @@ pub struct TcpCluster {
     has_unmet: AtomicBool,
     /// The address of this replica in the initial membership, if any.
     initial_address: String,
-    /// The address at which peers reach this replica, if somebody has said so.
+    /// The advertised address, if one was configured.
     address: Option<String>,
     callers: Callers,
     max_message_bytes: usize,
@@ -34,16 +34,16 @@ pub struct TcpCluster {
 
 struct Peers {
     addresses: BTreeMap<ReplicaId, String>,
-    /// Peers without a connection, because no threads or file descriptors were left for them.
+    /// Peers that could not be added because the process ran out of threads or file descriptors.
     unmet: BTreeSet<ReplicaId>,
 }
 
 impl TcpCluster {
-    /// Listens on `address` for the replica that `identity` names; its peers are dialed at the given addresses once
-    /// the replica starts.
+    /// Listens on `address` as the replica in `identity`. The `peers` are dialed when the replica
+    /// starts.
     ///
     /// # Errors
-    /// When the address can't be listened on.
+    /// Returns an error if the address cannot be bound.
     pub fn bind(
         address: &str,
         identity: &Identity,
@@ -72,17 +72,17 @@ impl TcpCluster {
         })
     }
 
-    /// Listens on another address, too.
+    /// Listens on an additional address.
     ///
     /// # Errors
-    /// When the address can't be listened on.
+    /// Returns an error if the address cannot be bound.
     pub fn and_on(mut self, address: &str) -> io::Result<Self> {
         let listener = self.listener.take().map(|listener| listener.and_on(address));
         self.listener = listener.transpose().map_err(io::Error::other)?;
         Ok(self)
     }
 
-    /// Speaks TLS with all peers if there are certificates. All peers must do the same.
+    /// Enables TLS if `tls` is `Some`. All peers must use the same setting.
     #[must_use]
     pub fn secured_by(mut self, tls: Option<Tls>) -> Self {
         self.callers = Callers::new(tls.clone());
@@ -90,7 +90,8 @@ impl TcpCluster {
         self
     }
 
-    /// Tells the peers that they reach this replica at `address`, a `host:port`. The group may have recorded another one.
+    /// Advertises `address`, a `host:port`, to the peers. It may differ from the address in the
+    /// membership.
     #[must_use]
     pub fn reached_at(mut self, address: impl Into<String>) -> Self {
         self.address = Some(address.into());
@@ -101,7 +102,7 @@ impl TcpCluster {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a peer again if that has failed before.
+    /// Retries adding a peer if an earlier attempt failed.
     fn retry_peer(&self, tcp: &Tcp, id: ReplicaId) {
         let mut peers = self.peers();
         if peers.unmet.contains(&id) && tcp.set_peer(id, &peers.addresses[&id]).is_ok() {
@@ -112,8 +113,10 @@ impl TcpCluster {
     }
 }
 
-/// Returns the replica that listens for its peers at `address`, a `host:port`, or `None` if none answers within `timeout`.
-/// Blocks. If the replicas speak TLS, it needs certificates.
+/// Returns the id of the replica whose peer port is at `address`, a `host:port`, or `None` if there
+/// is no response within `timeout`.
+///
+/// This function blocks. `tls` is required if the replicas use TLS.
 #[cfg(feature = "internals")]
 #[cfg(feature = "internals")]
 pub fn who_listens(address: &str, timeout: Duration, tls: Option<&Tls>) -> Option<ReplicaId> {
@@ -124,7 +127,7 @@ pub fn who_listens(address: &str, timeout: Duration, tls: Option<&Tls>) -> Optio
 impl Cluster for TcpCluster {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         let listener = self.listener.take();
-        let listener = listener.ok_or_else(|| io::Error::other("it was started already"))?;
+        let listener = listener.ok_or_else(|| io::Error::other("transport has already been started"))?;
         if let Some(address) = &self.address {
             inbox.found(self.hello.replica, address);
         }
@@ -163,7 +166,7 @@ impl Cluster for TcpCluster {
             }
             addresses.insert(id, address.clone());
             if let Err(error) = tcp.set_peer(id, address) {
-                tracing::error!(%id, %error, "no connection to a new member can be made yet");
+                tracing::error!(%id, %error, "cannot connect to a new member yet");
                 unmet.insert(id);
                 self.has_unmet.store(true, Ordering::Relaxed);
             }
@@ -226,19 +229,19 @@ impl Handler for Incoming {
             self.inbox.refused(by, reason);
         }
         match refusal.reason {
-            // A replica that joins may start before it is added.
-            Reason::NotMember { .. } => tracing::info!(%refusal, "a connection was turned down"),
-            Reason::Copied { .. } => tracing::error!(%refusal, "two replicas run as one member"),
-            _ => tracing::warn!(%refusal, "a connection was turned down"),
+            // A joining replica may start before it has been added.
+            Reason::NotMember { .. } => tracing::info!(%refusal, "connection rejected"),
+            Reason::Copied { .. } => tracing::error!(%refusal, "two replicas are running as the same member"),
+            _ => tracing::warn!(%refusal, "connection rejected"),
         }
     }
 }
 
-/// Returns the reason why the replica that was dialed can't be a peer of this one.
+/// Returns the reason why a dialed replica cannot be a peer of this one.
 fn why_refused(refusal: &Refusal) -> Option<String> {
     match &refusal.reason {
         _ if refusal.side == Side::Accepting => None,
-        Reason::ByPeer(text) => Some(format!("it says: \"{text}\"")),
+        Reason::ByPeer(text) => Some(format!("peer replied: \"{text}\"")),
         reason @ (Reason::OtherCluster { .. }
         | Reason::OtherReplica { .. }
         | Reason::OtherVersion { .. }) => Some(reason.to_string()),
@@ -274,12 +277,12 @@ mod tests {
             initial_members: members.to_vec(),
         };
         let mut cluster =
-            TcpCluster::bind("127.0.0.1:0", &identity, BTreeMap::new()).expect("a free port");
+            TcpCluster::bind("127.0.0.1:0", &identity, BTreeMap::new()).expect("a port should be free");
         let inbox = Inbox::new(Arc::new(Nobody));
-        cluster.start(inbox).expect("there are threads");
+        cluster.start(inbox).expect("transport should start");
         cluster.members_changed(&members);
         cluster.members_changed(&members[..2]);
-        let tcp = cluster.tcp.as_ref().expect("it was started");
+        let tcp = cluster.tcp.as_ref().expect("transport should be started");
         let end = Instant::now() + Duration::from_secs(20);
         while tcp.peers() != [ReplicaId(2)] {
             assert!(Instant::now() < end, "{:?}", tcp.peers());

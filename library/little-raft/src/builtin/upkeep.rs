@@ -1,4 +1,4 @@
-//! Runs the write-ahead log's checkpoints and segment maintenance off the append path.
+//! Runs WAL checkpoints and segment maintenance off the append path.
 
 use std::io;
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use std::thread::{self, JoinHandle};
 
 use little_raft_wal::{AppendError, Upkeeper};
 
-/// Runs the upkeep on its own thread, or on the caller's if it has none. Dropping it waits for
-/// pending work.
+/// A runner for WAL maintenance, on either a background thread or the caller's thread. Dropping it
+/// waits for pending work.
 pub(super) struct Upkeep {
     task: Arc<Task>,
     thread: Option<(SyncSender<()>, JoinHandle<()>)>,
@@ -49,7 +49,7 @@ impl Drop for Upkeep {
     fn drop(&mut self) {
         if let Some((wake, thread)) = self.thread.take() {
             drop(wake);
-            // A panic on that thread has been printed, and the log is closing anyway.
+            // A panic on that thread has already been printed, and the log is closing anyway.
             let _ = thread.join();
         }
     }
@@ -65,10 +65,10 @@ fn spawn(task: Arc<Task>) -> io::Result<(SyncSender<()>, JoinHandle<()>)> {
 impl Task {
     fn run(&self) {
         match self.try_run() {
-            // Whatever closed the log has reported the reason.
+            // The error that closed the log has already been reported.
             Ok(()) | Err(AppendError::Closed { .. }) => {}
             // The failure has closed the log, so the log thread stops the replica within a second.
-            Err(error) => tracing::error!(%error, "the log's upkeep failed"),
+            Err(error) => tracing::error!(%error, "WAL maintenance failed"),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The built-in storage: a write-ahead log in files, and snapshots beside it.
+//! The built-in storage, which consists of a write-ahead log (WAL) and snapshot files.
 
 use std::io::{self, Write as IoWrite};
 use std::path::PathBuf;
@@ -16,12 +16,12 @@ use little_raft_engine::storage::{
     Arriving, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
 };
 
-/// The log's upkeep runs after so many bytes at the latest.
+/// The maximum number of appended bytes between two maintenance runs.
 const UPKEEP_BYTES: usize = 256 << 10;
-/// A witness keeps little, and may have little room.
+/// Witnesses use small segments, because they store little data and may have small disks.
 const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
 
-/// Remembers in a directory, durably: one write and one flush an append.
+/// Durable storage in a directory. Each append costs one write and one fsync.
 pub struct WalStorage {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -35,7 +35,7 @@ struct Open {
     upkeep: Upkeep,
     wal: Wal,
     snapshots: SnapshotStore,
-    /// The newest snapshot's damage, if no whole snapshot reaches the log.
+    /// The corruption in the newest snapshot, if no intact snapshot reaches the start of the log.
     damage: Option<Damage>,
     since_upkeep: usize,
     low: bool,
@@ -44,8 +44,8 @@ struct Open {
 }
 
 impl Open {
-    /// Converts a failed write. A missing directory can make a write fail before the periodic check
-    /// detects it, and must still count as a lost disk.
+    /// Converts the error of a failed write. If the directory has disappeared, a write can fail
+    /// before the periodic check detects it, and this must still count as a lost disk.
     fn failure(&self, error: AppendError) -> StorageError {
         match self.wal.check_files() {
             Err(ReadError::Damaged(damage)) => StorageError::Damaged(damage.to_string().into()),
@@ -55,12 +55,12 @@ impl Open {
 }
 
 impl WalStorage {
-    /// A storage in this directory, which is made if it does not exist.
+    /// Creates a storage in `dir`. The directory is created if it does not exist.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self::on(Arc::new(RealDisk), dir, Options::default())
     }
 
-    /// A storage for a witness, with small segments.
+    /// Creates a storage with small segments, for a witness.
     pub(crate) fn for_witness(dir: impl Into<PathBuf>) -> Self {
         let options = Options {
             segment_bytes: WITNESS_SEGMENT_BYTES,
@@ -69,7 +69,7 @@ impl WalStorage {
         Self::on(Arc::new(RealDisk), dir, options)
     }
 
-    /// A storage on any disk, with sizes of your own.
+    /// Creates a storage on the given disk, with custom options.
     pub fn on(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>, options: Options) -> Self {
         Self {
             disk,
@@ -80,7 +80,8 @@ impl WalStorage {
         }
     }
 
-    /// Does the log's upkeep within [`append`](Storage::append), without a thread: slower, and the same in every run.
+    /// Runs WAL maintenance inside [`append`](Storage::append) instead of on a background thread.
+    /// This is slower, but deterministic.
     #[cfg(feature = "internals")]
     pub fn without_threads(mut self) -> Self {
         self.has_threads = false;
@@ -88,7 +89,7 @@ impl WalStorage {
     }
 
     fn opened(&mut self) -> &mut Open {
-        self.open.as_mut().expect("a storage is opened first")
+        self.open.as_mut().expect("storage should be open")
     }
 }
 
@@ -171,22 +172,22 @@ impl Storage for WalStorage {
             Err(ReadError::Damaged(damage)) => {
                 return Err(StorageError::Damaged(damage.to_string().into()));
             }
-            Err(error) if !failed_before => tracing::warn!(%error, "cannot check the log's files"),
+            Err(error) if !failed_before => tracing::warn!(%error, "cannot check the WAL files"),
             _ => {}
         }
         open.upkeep.run_with_checkpoint();
-        // An empty append reports an earlier failure of the upkeep, without any I/O.
+        // An empty append performs no I/O, but reports an earlier maintenance failure.
         open.wal.append(&[]).map_err(|error| open.failure(error))?;
         Ok(())
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {
-        let open = self.open.as_ref().expect("a storage is opened first");
+        let open = self.open.as_ref().expect("storage should be open");
         Arc::new(WalReader(open.wal.reader()))
     }
 
     fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
-        let open = self.open.as_ref().expect("a storage is opened first");
+        let open = self.open.as_ref().expect("storage should be open");
         Arc::new(WalSnapshots {
             store: open.snapshots.clone(),
             damage: open.damage.clone(),
@@ -194,19 +195,22 @@ impl Storage for WalStorage {
     }
 }
 
-/// The newest snapshot that is whole. Newer ones that are damaged are removed, so that they don't count among the two
-/// that are kept; but where the log needs one and none is whole, the damaged ones are all there is: then what is wrong with
-/// the newest is said, too.
+/// Returns the newest intact snapshot.
+///
+/// Newer, corrupt snapshots are removed, so that they do not count toward the two that are
+/// retained. If no intact snapshot reaches `log_base`, they are kept instead, and the corruption in
+/// the newest one is also returned.
 fn newest(
     snapshots: &SnapshotStore,
     log_base: Position,
 ) -> Result<(Option<Base>, Option<Damage>), StorageError> {
-    // Whether it reaches the log is for recovery to say: a durable machine may need none.
+    // Startup checks whether the snapshot reaches the log, because a durable state machine may not
+    // need one.
     let found = snapshots
         .newest(Position::default())
         .map_err(snapshot_failed)?;
     for damage in &found.damaged {
-        tracing::error!(%damage, "a snapshot is damaged and passed over");
+        tracing::error!(%damage, "skipping corrupt snapshot");
     }
     let base = found.snapshot.map(|snapshot| snapshot.base().clone());
     let best = base.as_ref().map_or(0, |base| base.position.index);
@@ -264,7 +268,7 @@ impl SnapshotFiles for WalSnapshots {
 
     fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
         match (self.store.at(position), &self.damage) {
-            // The log begins after one that was given up for those that are damaged.
+            // The requested snapshot was deleted in favor of newer ones, which are corrupt.
             (Err(SnapshotError::Missing { log_base, .. }), Some(damage)) => {
                 let damage = damage.clone();
                 Err(snapshot_failed(SnapshotError::Unusable {
@@ -277,7 +281,7 @@ impl SnapshotFiles for WalSnapshots {
     }
 
     fn positions(&self) -> Vec<Position> {
-        // A folder that can't be listed fails the next snapshot, which says so.
+        // If the directory cannot be listed, the next snapshot fails and reports the error.
         self.store.list().unwrap_or_default()
     }
 
@@ -313,7 +317,7 @@ impl SnapshotSink for WalSink {
     }
 }
 
-/// Converts an error of the write-ahead log.
+/// Converts an error from opening the WAL into a storage error.
 pub fn open_failed(error: OpenError) -> StorageError {
     match error {
         OpenError::Damaged(_) => StorageError::Damaged(error.to_string().into()),
@@ -324,7 +328,6 @@ pub fn open_failed(error: OpenError) -> StorageError {
     }
 }
 
-/// Converts an error of the write-ahead log.
 fn append_failed(error: AppendError) -> StorageError {
     match error {
         AppendError::NoSpace { .. } => StorageError::no_space(error),
@@ -332,7 +335,6 @@ fn append_failed(error: AppendError) -> StorageError {
     }
 }
 
-/// Converts an error of the write-ahead log.
 fn snapshot_failed(error: SnapshotError) -> StorageError {
     match error {
         SnapshotError::NoSpace { .. } => StorageError::no_space(error),

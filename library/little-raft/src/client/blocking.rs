@@ -66,12 +66,12 @@ impl BlockingClient {
                 let registered = registered.map_err(ClientError::from).and_then(read);
                 self.session.end(registered.clone().ok().map(Session::new));
                 registered.map_err(|error| match error {
-                    // No command was proposed yet.
+                    // The command has not been proposed yet.
                     ClientError::Unknown(text) => ClientError::Unavailable(text),
                     error => error,
                 })?;
             } else if Instant::now() >= end {
-                let text = "the client's session was not registered in time";
+                let text = "timed out registering the client session";
                 return Err(ClientError::Unavailable(text.into()));
             } else {
                 thread::sleep(PAUSE);

@@ -1,4 +1,4 @@
-//! The requests of a member that heals and doesn't run. The errors are for people.
+//! The requests that a stopped member sends during a repair. Errors are human-readable text.
 
 use std::io::{self, Read};
 use std::time::Duration;
@@ -9,11 +9,11 @@ use little_raft_core::{Base, Identity, Position};
 use super::blocking::{BlockingClient, after, read};
 use super::request::{About, Request};
 
-/// A replica that has not answered after this time counts as down.
+/// The timeout after which a replica is considered down.
 const PROBE: Duration = Duration::from_secs(2);
 
 impl BlockingClient {
-    /// Asks the group to let this member only learn, until that is committed.
+    /// Requests that the cluster demote this member to learner, and waits until that is committed.
     pub(crate) fn renew(
         &self,
         member: &Identity,
@@ -32,19 +32,19 @@ impl BlockingClient {
         renewed.map(drop).map_err(|failure| failure.to_string())
     }
 
-    /// Asks one replica once about itself.
+    /// Fetches the description of one replica, without retrying.
     pub(crate) fn about(&self) -> Option<About> {
         read(self.router.call(&Request::About, after(PROBE)).ok()?).ok()
     }
 
-    /// Whether one replica has applied all that its group had committed when it was asked. We ask for the members, because that
-    /// reply waits for a read barrier.
+    /// Returns whether one replica has applied everything that was committed before this request.
+    /// It requests the membership, because that response waits for a read barrier.
     pub(crate) fn has_everything(&self) -> bool {
         let reply = self.router.call(&Request::Members, after(PROBE));
         reply.is_ok()
     }
 
-    /// Begins to read a snapshot of one replica for this member. The snapshot reaches `index_min`.
+    /// Starts downloading a snapshot that covers at least `index_min` from one replica.
     pub(crate) fn download<'a>(
         &'a self,
         member: &'a Identity,
@@ -71,11 +71,11 @@ impl BlockingClient {
     }
 }
 
-/// The bytes of a snapshot that another replica gives.
+/// A reader for a snapshot that is downloaded from another replica.
 pub(crate) struct Download<'a> {
     client: &'a BlockingClient,
     member: &'a Identity,
-    /// The part of the last piece that is not read yet.
+    /// The unread part of the latest chunk.
     piece: InstallSnapshot,
 }
 
@@ -85,7 +85,7 @@ impl Read for Download<'_> {
             let next = self.client.piece(self.member, None)?;
             let place = |chunk: &InstallSnapshot| (chunk.base.position, chunk.content, chunk.offset);
             if place(&next) != place(&self.piece) {
-                return Err(io::Error::other("a piece of another snapshot has come"));
+                return Err(io::Error::other("received a chunk of a different snapshot"));
             }
             self.piece = next;
         }

@@ -20,10 +20,10 @@ const ADD_TIMEOUT: Duration = JOIN_TIMEOUT.saturating_add(Duration::from_secs(5)
 /// The backoff after all addresses have failed.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// Returns the id of the cluster at `addresses`, after it has added `newcomer`, if there is one.
+/// Returns the id of the cluster at `addresses`, after the cluster has added `newcomer`, if given.
 ///
 /// Tries each address at least once, and starts no further round after `timeout`. Retries are safe,
-/// because a replica that was already added takes its own place.
+/// because joining is idempotent.
 pub(crate) fn join(
     cluster: &dyn Cluster,
     addresses: &[String],
@@ -31,7 +31,7 @@ pub(crate) fn join(
     timeout: Duration,
 ) -> Result<u64, StartError> {
     let deadline = after(timeout);
-    // A replica's reason is more useful than a connection error, even from an earlier round.
+    // A rejection, even from an earlier round, is more informative than a connection error.
     let mut rejection = None;
     loop {
         let mut errors = Vec::new();

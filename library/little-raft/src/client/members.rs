@@ -1,4 +1,4 @@
-//! A change of members from outside, tried until it is known to be made.
+//! Membership changes from a client, which are retried until their outcome is known.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,23 +10,23 @@ use super::request::{Failure, Request};
 use crate::members::MemberChange;
 use little_raft_engine::error::{ClientError, MembersError};
 
-/// The time between two looks at members that catch up.
+/// The polling interval while new members catch up.
 const CATCH_UP: Duration = Duration::from_millis(250);
 
-/// How much is known about the change.
+/// The client's knowledge of a change's outcome.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Stage {
-    /// It was not made.
+    /// The change has not been applied.
     Open,
-    /// A replica was lost that was asked for it, at this version of the members.
+    /// The response to an attempt at this membership version was lost.
     Unsure(u64),
-    /// It is committed. New voters may still have to catch up.
+    /// The change is committed. New voters may still have to catch up.
     Made,
 }
 
-/// Asks for the change, and waits until it is complete.
+/// Requests the change, and waits until it is complete.
 ///
-/// Each attempt names the version of the members that it is for. So of several attempts, one is made at most.
+/// Each attempt is conditional on a membership version, so at most one attempt takes effect.
 pub(super) fn change(
     client: &BlockingClient,
     change: &MemberChange,
@@ -40,17 +40,18 @@ pub(super) fn change(
         let looks_made = change.changes.iter().all(|step| is_in(step, &members));
         stage = judge(stage, &members, looks_made)?;
         if members.is_joint() {
-            // One change is under way, this one or another.
+            // Wait for the change in progress, which may be this one or another.
         } else if stage != Stage::Made {
             stage = ask_for(client, change, &members, stage, end)?;
         } else if !looks_made {
-            let text = "it was made, and another change took it back; look at the members";
+            let text = "the change was applied, but a later change reverted it; check the current \
+                 membership";
             return Err(ClientError::Refused(text.into()));
         } else if !change.awaits_voters || change.changes.iter().all(|step| has_vote(step, &members)) {
             return Ok(members);
         }
         if Instant::now() >= end {
-            return Err(given_up(stage, "its time is over"));
+            return Err(given_up(stage, "the change timed out"));
         }
         thread::sleep(if stage == Stage::Made {
             CATCH_UP
@@ -60,34 +61,34 @@ pub(super) fn change(
     }
 }
 
-/// Returns what these committed members tell about an attempt whose reply was lost.
+/// Infers the outcome of an attempt whose response was lost from the committed membership.
 fn judge(stage: Stage, members: &Membership, looks_made: bool) -> Result<Stage, ClientError> {
     match stage {
         Stage::Unsure(_) if looks_made => Ok(Stage::Made),
         Stage::Unsure(asked_at) if members.version > asked_at && !members.is_joint() => {
-            // The attempt could only make the next version.
+            // The attempt could only have produced the next version, which lacks the change.
             if members.version == asked_at + 1 {
                 return Ok(Stage::Open);
             }
-            // It may have been made and taken back. Another attempt would then make it twice.
-            Err(given_up(stage, "others have changed the members meanwhile"))
+            // The change may have been applied and then reverted, so a retry could apply it twice.
+            Err(given_up(stage, "the membership was changed concurrently"))
         }
         _ => Ok(stage),
     }
 }
 
-/// Returns the error for a change whose time is over, or that nobody can tell anything about.
+/// Returns the error for a change that has timed out or whose outcome cannot be determined.
 fn given_up(stage: Stage, reason: &str) -> ClientError {
     match stage {
         Stage::Open => ClientError::Unavailable(reason.into()),
         Stage::Unsure(_) => ClientError::Unknown(reason.into()),
         Stage::Made => ClientError::Unknown(format!(
-            "{reason}: the members have changed, and new ones vote once they have caught up"
+            "{reason}: the change is committed, and new members will vote once they have caught up"
         )),
     }
 }
 
-/// Makes one attempt. Returns what is known then.
+/// Makes one attempt, and returns the updated outcome.
 fn ask_for(
     client: &BlockingClient,
     change: &MemberChange,
@@ -107,13 +108,13 @@ fn ask_for(
         Ok(_) => Ok(Stage::Made),
         Err(Failure::Unknown(_)) => Ok(Stage::Unsure(version)),
         Err(Failure::NotNow(_)) => Ok(stage),
-        // An attempt before it may have been made.
+        // An earlier attempt may have succeeded.
         Err(refused) if stage != Stage::Open => Err(given_up(stage, &refused.to_string())),
         Err(refused) => Err(refused.into()),
     }
 }
 
-/// Whether the members are as this change makes them.
+/// Returns whether the membership reflects `change`.
 fn is_in(change: &Change, members: &Membership) -> bool {
     let is = |id, holds: &dyn Fn(&little_raft_core::Member) -> bool| {
         members.member(id).is_some_and(holds)
@@ -130,7 +131,7 @@ fn is_in(change: &Change, members: &Membership) -> bool {
     }
 }
 
-/// Whether a member that was added to vote does so.
+/// Returns `false` if `change` adds a voter that has not been promoted yet.
 fn has_vote(change: &Change, members: &Membership) -> bool {
     match change {
         Change::Add(new) => new.role != Some(Role::Voter) || members.is_voter(new.id),

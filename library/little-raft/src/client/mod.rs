@@ -1,5 +1,5 @@
-//! The calling side of requests: [`Client`], and the blocking calls that joining and repair share
-//! with it. `serving.rs` is the replica's side.
+//! The client side of requests: [`Client`], and the blocking calls that it shares with joining and
+//! repair. The replica's side is in `serving.rs`.
 
 mod blocking;
 #[cfg(feature = "wal")]
@@ -38,11 +38,12 @@ use crate::transport::Cluster;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client of a cluster that replicates `M`, for processes that are not replicas.
+/// A client for processes that are not replicas of the cluster.
 ///
-/// It sends each request to any reachable replica, which forwards it to the leader, and retries on
-/// other replicas until the [timeout](Self::timeout). A tool that only manages the membership can
-/// use `Client<Witness>` (see [`Witness`](crate::cluster::Witness)) with any cluster.
+/// The client sends each request to any reachable replica, which forwards it to the leader, and
+/// retries on other replicas until the [timeout](Self::timeout). A tool that only manages the
+/// membership can use `Client<Witness>` (see [`Witness`](crate::cluster::Witness)) with any
+/// cluster.
 ///
 /// ```no_run
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -58,10 +59,10 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// ```
 ///
 /// No method blocks. Up to 32 requests run concurrently on background threads, in no particular
-/// order. Up to 4,096 more, with 64 MiB in total, wait in a queue, and further ones fail with
-/// [`ClientError::Busy`]. Clones are cheap, and share these limits and their connections.
+/// order. Up to 4,096 more, totaling at most 64 MiB, are queued, and further requests fail with
+/// [`ClientError::Busy`]. Clones are cheap, and share the connections and these limits.
 ///
-/// Anyone who can reach a replica's port can send these requests, unless the replicas use TLS.
+/// Unless the replicas use TLS, anyone who can reach a replica's port can send these requests.
 pub struct Client<M: RawStateMachine> {
     blocking: Arc<BlockingClient>,
     pool: Arc<Pool>,
@@ -72,14 +73,14 @@ pub struct Client<M: RawStateMachine> {
 impl<M: RawStateMachine> Client<M> {
     /// Creates a client that connects over TCP to the replicas at `addresses`, each a `host:port`.
     ///
-    /// One reachable address is enough, because the client learns the others from that replica.
+    /// One reachable address is enough, because the client discovers the others from that replica.
     #[cfg(feature = "net")]
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self::with_cluster(addresses, Dialer::default())
     }
 
-    /// Like [`new`](Self::new), for replicas that use [TLS](crate::Builder::tls). They must accept
-    /// the client's certificate.
+    /// Creates a client like [`new`](Self::new), for replicas that use [TLS](crate::Builder::tls).
+    /// The replicas must trust the client's certificate.
     #[cfg(feature = "tls")]
     pub fn with_tls(addresses: impl IntoIterator<Item = impl Into<String>>, tls: Tls) -> Self {
         Self::with_cluster(addresses, Dialer::new(Some(tls)))
@@ -99,23 +100,25 @@ impl<M: RawStateMachine> Client<M> {
         }
     }
 
-    /// Sets how long this handle retries a request, including its time in the queue. Defaults to
-    /// 30 s. A request completes somewhat later if it is waiting for an unresponsive replica or for
-    /// a thread at that moment.
+    /// Sets how long this handle retries a request, including its time in the queue. Defaults to 30
+    /// s.
+    ///
+    /// A request can slightly exceed the timeout if it is waiting for an unresponsive replica or
+    /// for a free thread.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Proposes a command, and returns its response. The command is applied at most once, however
-    /// often the client has to retry.
+    /// Proposes a command, and returns its response. The command is applied at most once, even if
+    /// the client retries it.
     ///
-    /// A raw state machine needs a [`RESPONSE_ENCODING`](RawStateMachine::RESPONSE_ENCODING).
+    /// A raw state machine must define a [`RESPONSE_ENCODING`](RawStateMachine::RESPONSE_ENCODING).
     ///
     /// # Errors
-    /// After [`ClientError::Unknown`], the command may or may not be applied. After any other
-    /// error, it is definitely not applied.
+    /// After [`ClientError::Unknown`], the command may or may not have been applied. After any
+    /// other error, it has definitely not been applied.
     pub fn propose(&self, command: M::Command) -> Pending<M::Response, ClientError> {
         let Some(decode) = M::RESPONSE_ENCODING.map(|encoding| encoding.decode) else {
             return failed(ClientError::Refused(ProposeError::NoSessions.to_string()));
@@ -141,7 +144,7 @@ impl<M: RawStateMachine> Client<M> {
     /// [`Replica::ask_leader`](crate::Replica::ask_leader).
     ///
     /// # Errors
-    /// If no leader responds in time, or the query exceeds 16 KiB.
+    /// Returns an error if no leader responds in time, or if the query exceeds 16 KiB.
     pub fn ask_leader(&self, question: impl Into<Bytes>) -> Pending<Bytes, ClientError> {
         let question = question.into();
         self.run(question.len(), self.timeout, |client, deadline| {
@@ -152,15 +155,15 @@ impl<M: RawStateMachine> Client<M> {
     /// Returns the committed membership.
     ///
     /// # Errors
-    /// If no replica with a leader responds in time.
+    /// Returns an error if no replica that has a leader responds in time.
     pub fn members(&self) -> Pending<Membership, ClientError> {
         self.run(0, self.timeout, |client, deadline| {
             read(client.repeat(&Request::Members, deadline)?)
         })
     }
 
-    /// Changes the membership, and returns it once the change is complete. The timeout is
-    /// [`MemberChange::within`] instead of the client's.
+    /// Changes the membership, and returns the new membership once the change is complete. It uses
+    /// the timeout from [`MemberChange::within`] instead of the client's.
     ///
     /// # Errors
     /// After [`ClientError::Unknown`], the membership may or may not have changed. After any other
@@ -183,7 +186,7 @@ impl<M: RawStateMachine> Client<M> {
         let job = move || {
             answer.send(match Instant::now() < deadline {
                 true => operation(&client, deadline),
-                false => Err(ClientError::Unavailable("it timed out in the queue".into())),
+                false => Err(ClientError::Unavailable("request timed out in the client's queue".into())),
             });
         };
         match self.pool.submit(bytes, Box::new(job)) {

@@ -1,10 +1,11 @@
-//! The session under which a client proposes its commands.
+//! The session in which a client proposes its commands.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use little_raft_engine::session::{Once, Session};
 
-/// The group keeps the responses of a session's newest 1,024 commands. With more open ones, another session is registered.
+/// The number of pending commands at which the client registers a new session, because the cluster
+/// retains only the latest 1,024 responses of each session.
 const OPEN_MAX: usize = 1_000;
 
 /// The session for the commands of one client.
@@ -14,7 +15,7 @@ pub(crate) struct OwnSession(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     session: Option<Session>,
-    /// Somebody registers one.
+    /// Whether a registration is in progress.
     is_on_its_way: bool,
 }
 
@@ -23,7 +24,7 @@ impl OwnSession {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a name for a command if there is a session with room for one.
+    /// Returns a key for a new command, unless the session is missing or full.
     pub(crate) fn name(&self) -> Option<Once> {
         let mut state = self.lock();
         let session = state.session.as_mut();
@@ -31,26 +32,27 @@ impl OwnSession {
         session.map(Session::once)
     }
 
-    /// Whether the caller has to register a session. All others wait for that.
+    /// Returns `true` if the caller must register a session, or `false` if another thread is doing
+    /// so.
     pub(crate) fn begin(&self) -> bool {
         !std::mem::replace(&mut self.lock().is_on_its_way, true)
     }
 
-    /// This one was registered, or none could be.
+    /// Completes a registration. `None` means that it failed.
     pub(crate) fn end(&self, session: Option<Session>) {
         let mut state = self.lock();
         state.is_on_its_way = false;
         state.session = session.or(state.session.take());
     }
 
-    /// The outcome of this command is known.
+    /// Records that the outcome of this command is known.
     pub(crate) fn settle(&self, once: Once) {
         if let Some(session) = &mut self.lock().session {
             session.settle(once);
         }
     }
 
-    /// The group has forgotten the session of this command.
+    /// Drops this command's session, which has expired.
     pub(crate) fn forget(&self, once: Once) {
         let session = &mut self.lock().session;
         session.take_if(|session| session.id() == once.session);

@@ -1,4 +1,4 @@
-//! The background threads of a client, and the bounded queue in front of them.
+//! A client's background threads and their bounded job queue.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,12 +13,12 @@ const THREADS_MAX: usize = 32;
 const QUEUED_MAX: usize = 4096;
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 
-/// A thread exits after this time without a job, so a client needs no shutdown.
+/// The idle time after which a thread exits, so that a client needs no explicit shutdown.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Runs jobs in FIFO order, on threads that are started on demand.
+/// A pool that runs jobs in FIFO order, on threads that are started on demand.
 #[derive(Default)]
 pub(super) struct Pool {
     state: Mutex<State>,
@@ -39,7 +39,8 @@ impl Pool {
     /// Queues a job, or drops it if the queue is full or no thread can run it.
     pub(super) fn submit(self: &Arc<Self>, bytes: usize, job: Job) -> Result<(), ClientError> {
         let mut state = self.lock();
-        // An oversized job passes an empty queue, so that it fails with a permanent error.
+        // An empty queue accepts an oversized job, so that it fails with a permanent error instead
+        // of `Busy`.
         let is_over_bytes = !state.jobs.is_empty() && state.bytes + bytes > QUEUED_BYTES_MAX;
         if state.jobs.len() >= QUEUED_MAX || is_over_bytes {
             return Err(ClientError::Busy);
@@ -70,7 +71,7 @@ impl Pool {
         }
     }
 
-    /// Waits for a job. After `None`, the thread no longer counts and must exit.
+    /// Waits for a job. If it returns `None`, the thread has been deregistered and must exit.
     fn next_job(&self) -> Option<Job> {
         let mut state = self.lock();
         state.idle += 1;
@@ -104,12 +105,12 @@ mod tests {
     #[test]
     fn threads_and_queue_are_bounded() {
         let (pool, gate) = (Arc::new(Pool::default()), Arc::new(Mutex::new(())));
-        let closed = gate.lock().expect("no panic");
+        let closed = gate.lock().expect("lock should not be poisoned");
         let (started, starts) = channel();
         let submit = |bytes| {
             let (gate, started) = (gate.clone(), started.clone());
             let job = move || {
-                started.send(()).expect("the test waits for all jobs");
+                started.send(()).expect("receiver should outlive the jobs");
                 drop(gate.lock());
             };
             pool.submit(bytes, Box::new(job))

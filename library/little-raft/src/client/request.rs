@@ -1,4 +1,4 @@
-//! The requests of a program outside of the group, and the replies. `FORMAT.md` of the network describes the bytes.
+//! Client requests and their responses. The wire format is in `FORMAT.md` of the network crate.
 
 use std::time::Duration;
 
@@ -10,32 +10,35 @@ use little_raft_engine::session::Once;
 
 use crate::command::EncodedCommand;
 
-/// A request to a replica. The time that it may take comes first on the wire. The reply is a [`Failure`], or what is named here.
+/// A request to a replica, preceded on the wire by its timeout. The response is either a
+/// [`Failure`] or the result described for each variant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// Where the members are, as far as this replica knows.
+    /// Returns the members' addresses according to this replica.
     Addresses,
-    /// A new session.
+    /// Registers a session.
     Register,
-    /// A command, which counts once under this name.
+    /// Proposes a command, which is deduplicated by its session key.
     Propose { once: Once, command: EncodedCommand },
-    /// A question to the leader's state machine.
+    /// Sends a query to the leader's state machine.
     Ask(Bytes),
-    /// The members as they are now.
+    /// Returns the current membership.
     Members,
-    /// A change of the members, if they still have this version.
+    /// Changes the membership if it still has this version.
     Change { changes: Vec<Change>, version: u64 },
-    /// A member of this cluster only learns from now on, so that it can give up its damaged data. `last` is its newest entry.
+    /// Demotes a member to learner, so that it can discard its corrupt data. `last` is its last log
+    /// entry.
     Renew {
         cluster: u64,
         id: ReplicaId,
-        /// The group must know the member by one of these data directories.
+        /// The member must be bound to one of these data directories.
         directory_ids: Vec<u64>,
         last: Position,
     },
-    /// An [`About`].
+    /// Returns an [`About`].
     About,
-    /// The next piece of a snapshot for a member of this cluster. With `index_min`, another snapshot begins, which reaches that index.
+    /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, it
+    /// starts a new download of a snapshot that covers that index.
     Piece {
         cluster: u64,
         id: ReplicaId,
@@ -55,7 +58,7 @@ impl Request {
 /// A replica that requests to be added.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Newcomer {
-    /// The only cluster that it may join, if it has named one.
+    /// The id of the only cluster that the replica may join, if configured.
     pub(crate) cluster: Option<u64>,
     pub(crate) id: ReplicaId,
     pub(crate) address: String,
@@ -64,7 +67,7 @@ pub(crate) struct Newcomer {
     pub(crate) version: u32,
 }
 
-/// A replica's description of itself, for a member that heals.
+/// A replica's description of itself, used during the repair of another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct About {
     pub(crate) cluster: u64,
@@ -79,25 +82,25 @@ codec_struct! {
     Newcomer { cluster, id, address, witness, version }
 }
 
-/// Why a replica has not done what was asked. The texts are for people.
+/// The reason why a request failed. The strings are human-readable.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Failure {
-    /// It was not done, and never will be.
+    /// The request was rejected permanently.
     #[error("{0}")]
     Refused(String),
-    /// It was not done. Another replica may do it, or this one later.
+    /// The request was not executed, but a retry may succeed.
     #[error("{0}")]
     NotNow(String),
-    /// It may have been done, or may yet be.
+    /// The request may have been executed, or may still be.
     #[error("{0}")]
     Unknown(String),
-    /// It was done, and there is no reply for this reason.
-    #[error("it was done, and {0}")]
+    /// The request was executed, but its response is unavailable for the given reason.
+    #[error("the request was executed, but {0}")]
     NoReply(String),
-    /// It was not done, because the group has forgotten the session.
+    /// The request was not executed, because the session has expired.
     #[error("the session has expired")]
     SessionExpired,
-    /// The newcomer was not added, because it does not support this cluster version.
+    /// The joining replica was not added, because it does not support this cluster version.
     #[error("the cluster is at version {0}")]
     TooOld(u32),
 }

@@ -12,17 +12,18 @@ use little_raft_core::Codec;
 use super::request::{Failure, Request};
 use crate::transport::Cluster;
 
-/// The timeout of one attempt, after which the client leaves a partitioned replica.
+/// The timeout of one attempt, after which the client switches away from a partitioned replica.
 const ATTEMPT: Duration = Duration::from_secs(5);
 /// The additional time that the response may take in transit.
 const TRANSIT: Duration = Duration::from_millis(500);
 /// The timeout of the probe that precedes the first request to a replica.
 const PROBE: Duration = Duration::from_secs(1);
 
-/// Sends requests to one replica until that fails, and then moves on to the next reachable one.
+/// A router that uses one replica until a request fails, and then switches to the next reachable
+/// one.
 pub(super) struct Router {
     cluster: Arc<dyn Cluster>,
-    /// The addresses from the user, which are never forgotten.
+    /// The addresses that the user supplied, which are never removed.
     seeds: Vec<String>,
     state: Mutex<State>,
 }
@@ -69,8 +70,8 @@ impl Router {
         Err(failure)
     }
 
-    /// Returns the first address that responds to a probe. Because the probe has no effects, a dead
-    /// replica never makes the outcome of the actual request unknown.
+    /// Returns the first address that responds to a probe. The probe has no side effects, so a
+    /// failed replica cannot make the outcome of the actual request unknown.
     fn find_replica(&self, time: Duration) -> Result<String, Failure> {
         let mut errors = Vec::new();
         let known = self.lock().known.clone();
@@ -94,7 +95,7 @@ impl Router {
         Err(Failure::NotNow(errors.join(", ")))
     }
 
-    /// Prefers all other replicas from now on.
+    /// Moves `address` to the end of the probe order.
     fn leave(&self, address: &str) {
         let State { known, current } = &mut *self.lock();
         current.take_if(|current| current == address);

@@ -1,4 +1,5 @@
-//! Gives a snapshot, piece by piece, to a member that has lost its state and doesn't run yet (`heal/fetch.rs`). Any full replica does that.
+//! Serves snapshot chunks to a stopped member that has lost its state (`heal/fetch.rs`). Any
+//! replica except a witness can serve them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,13 +17,13 @@ use crate::random::random;
 use little_raft_engine::raw::{RawStateMachine, Snapshot};
 use little_raft_engine::{ApplyWork, PieceWriter, Source, SourceWanted};
 
-/// A snapshot is given up if its next piece isn't asked for within this time.
+/// The time after which a download is abandoned if its next chunk is not requested.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// A request for the next piece: the place for the answer.
+/// A request for the next chunk, in the form of its reply channel.
 type Wanted = Sender<InstallSnapshot>;
 
-/// The snapshot that each member fetches. `None` once the replica has stopped.
+/// The active download of each member, or `None` once the replica has stopped.
 pub(super) struct Downloads(Mutex<Option<BTreeMap<ReplicaId, Sender<Wanted>>>>);
 
 impl Downloads {
@@ -30,14 +31,15 @@ impl Downloads {
         Self(Mutex::new(Some(BTreeMap::new())))
     }
 
-    /// Lets the threads of all downloads end.
+    /// Ends all downloads, so that their threads exit.
     pub(super) fn close(&self) {
         *lock(&self.0) = None;
     }
 }
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Begins a download for this member, in place of an earlier one. Returns `None` if there is no snapshot within `time`.
+    /// Starts a download for a member, replacing any earlier one. Returns `None` if no snapshot is
+    /// available within `time`.
     pub(crate) fn begin_download(
         self: &Arc<Self>,
         to: ReplicaId,
@@ -60,7 +62,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let started = self.spawn("raft-download", move |runtime| {
             match read_pieces(source, runtime.piece_bytes, &wanted, &runtime.cancellation) {
                 Err(error) if error.kind() != io::ErrorKind::ConnectionAborted => {
-                    let text = format!("a snapshot for {to} can't be read: {error}");
+                    let text = format!("cannot read a snapshot for replica {to}: {error}");
                     runtime.observer.warn(text);
                 }
                 _ => {}
@@ -70,7 +72,8 @@ impl<M: RawStateMachine> Runtime<M> {
         started.ok()
     }
 
-    /// Returns the next piece of this member's download, if there is one within `time`.
+    /// Returns the next chunk of a member's download, or `None` if it is not available within
+    /// `time`.
     pub(crate) fn next_piece(&self, to: ReplicaId, time: Duration) -> Option<InstallSnapshot> {
         let (wanted, piece) = channel();
         let requests = lock(&self.downloads.0).as_ref()?.get(&to)?.clone();
@@ -80,7 +83,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 }
 
-/// Reads each piece while the one before it is on its way.
+/// Reads each chunk while the previous one is in transit.
 fn read_pieces<V: Snapshot>(
     mut source: Source<V>,
     piece_bytes: usize,

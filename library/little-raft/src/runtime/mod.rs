@@ -1,24 +1,27 @@
 //! The threads of a running replica, and the queues between them.
 //!
 //! ```text
-//!   users, cluster ----> inbox ----> raft thread ----> cluster
+//!   users, peers   ----> inbox ----> raft thread ----> peers
 //!                          ^          |   |   |
-//!                          |          |   |   +--> log thread    one write, one flush for all that waits; acknowledges it
-//!                          |          |   +------> apply thread  the state machine, and reads of it
-//!                          |          +----------> file thread   old entries and snapshots for replicas that lag
+//!                          |          |   |   +--> log thread    syncs and acknowledges entries
+//!                          |          |   +------> apply thread  applies entries and serves reads
+//!                          |          +----------> file thread   old entries, incoming snapshots
 //!                          |                            |
-//!                          +------- what they did ------+
+//!                          +---------- results ---------+
 //! ```
 //!
-//! One thread runs the algorithm (`raft_thread.rs`: open it first). It never waits for a disk, a socket or the state
-//! machine; so a slow one costs no election. Each snapshot that is saved, sent or staged has a thread of its own for that time.
-//! Three more threads mostly sleep: they keep the record and the mark, and look for damage.
+//! A single thread runs the Raft algorithm, so start reading at `raft_thread.rs`. It never blocks
+//! on a disk, a socket or the state machine, so slow I/O cannot cause an election. Each snapshot
+//! that is being saved, sent or staged has a temporary thread. Three more threads are mostly idle:
+//! they write the flight recorder's files, update the member file and scan for corruption.
 //!
-//! Every queue has a bound (rule 12). Users and peers may put only so much into the inbox: beyond that, operations are
-//! refused and messages lost. The same bound holds for reads that wait for the state machine. Otherwise queues hold what the algorithm hands out, which has bounds of its own
-//! ([`Config`](little_raft_core::Config)): uncommitted entries, entries on their way, batches that are being applied.
+//! Every queue is bounded. When the inbox is full, user requests are rejected and peer messages are
+//! dropped. The same limit applies to reads that are waiting for the state machine. The other
+//! queues hold the algorithm's output, which is bounded by the limits in
+//! [`Config`](little_raft_core::Config) on uncommitted entries, entries in flight and batches being
+//! applied.
 //!
-//! A panic or an error on any of these threads stops this replica, and no other: see `stop.rs`.
+//! A panic or an error on any of these threads stops only this replica (see `stop.rs`).
 
 mod cancel;
 mod downloads;
@@ -63,52 +66,54 @@ use little_raft_engine::{
     Applier, ApplyWork, Begun, EngineInput, FileWork, LogWork, ReadTask, Recording,
 };
 
-/// Keeps a part of the replica's record. An error is no reason to stop.
+/// A function that writes a chunk of the flight recording. Its errors do not stop the replica.
 pub(crate) type RecordKeeper = Box<dyn FnMut(Recording) -> io::Result<()> + Send>;
 
-/// The keepers of the small files in a replica's data directory, as far as it has them.
+/// The optional writers of the auxiliary files in a replica's data directory.
 pub(crate) struct Keepers {
     pub(crate) record: Option<RecordKeeper>,
     pub(crate) notes: Option<Notes>,
     pub(crate) mark: Option<MarkKeeper>,
 }
 
-/// Answers a request of a program outside of the group. Blocks until then, and gives `None` if the replica is gone.
+/// A blocking handler for client requests. It returns `None` if the replica has been dropped.
 type AnswersCallers = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
-/// The raft thread sends all messages but one: the log thread acknowledges what it has flushed. Sending doesn't block.
+/// The transport, shared by the Raft thread and the log thread, which acknowledges entries once it
+/// has synced them. Sending never blocks.
 type SharedCluster = Arc<dyn Cluster>;
 
-/// How much from outside may wait for the algorithm, and how many stale reads for the state machine.
+/// The limits on queued external inputs and on queued stale reads.
 const OUTSIDE: Limits = Limits {
     count_max: 1 << 16,
     bytes_max: 64 << 20,
 };
 
-/// The state that the threads of one replica share with each other and with its users.
+/// The state that a replica's threads share with each other and with its handles.
 ///
-/// It has no part of the storage. Users keep it after the end, and they may open the storage again by then.
+/// It holds no reference to the storage, because handles outlive the runtime and the storage may be
+/// reopened in the meantime.
 pub(crate) struct Runtime<M: RawStateMachine> {
     inbox: Queue<EngineInput<M>>,
     log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
     files: Queue<FileWork>,
     record: Queue<Recording>,
-    /// Tells the keeper of the mark that the members have changed.
+    /// Membership change notifications for the thread that updates the member file.
     mark: Queue<()>,
-    /// Asks for a look at all stored data, because a read has met damage.
+    /// Requests for an immediate scan, sent when a read encounters corruption.
     scrub: Queue<()>,
     blocked: Mutex<Blocked>,
     pub(crate) status: Arc<SharedStatus>,
-    /// The version of the state machine, as its user has named it.
+    /// The user-defined version of the state machine.
     pub(crate) version: String,
     downloads: downloads::Downloads,
-    /// The size of the pieces in which snapshots are sent.
+    /// The size of outgoing snapshot chunks.
     piece_bytes: usize,
     observer: Observer,
-    /// Answers programs outside of the group. It is set once the replica has a handle.
+    /// The handler for client requests, which is set once the replica has a handle.
     callers: OnceLock<AnswersCallers>,
-    /// All threads but the raft thread, which waits for them at its end.
+    /// All threads except the Raft thread, which joins them before it exits.
     workers: Mutex<Vec<JoinHandle<()>>>,
     cancellation: Cancellation,
     end: End,
@@ -117,7 +122,7 @@ pub(crate) struct Runtime<M: RawStateMachine> {
 }
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Joins the cluster and starts all threads. Snapshots are sent in pieces of `piece_bytes`.
+    /// Starts the transport and all threads. Snapshots are sent in chunks of `piece_bytes`.
     pub(crate) fn start(
         begun: Begun<M>,
         mut cluster: SharedCluster,
@@ -208,13 +213,14 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
-    /// Has programs outside of the group answered like this.
+    /// Installs the handler for client requests.
     pub(crate) fn answer_callers(&self, answer: AnswersCallers) {
         let is_first = self.callers.set(answer).is_ok();
-        assert!(is_first, "a replica has one handle");
+        assert!(is_first, "request handler should be set only once");
     }
 
-    /// Gives a user's input to the algorithm; it is refused if too much waits, or the replica has stopped.
+    /// Queues a user's input for the algorithm, or rejects it if the inbox is full or the replica
+    /// has stopped.
     pub(crate) fn input(&self, mut input: EngineInput<M>) {
         let bytes = match &mut input {
             EngineInput::Propose(proposal) => {
@@ -230,22 +236,22 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
-    /// Gives the request for a snapshot to the state machine's thread.
+    /// Queues a snapshot request for the apply thread.
     pub(crate) fn take_snapshot(&self, answer: Answer<u64, ReadError>) {
         if let Err(Refused::Closed(work)) = self.apply.offer(ApplyWork::Snapshot(answer), 0) {
             self.discard([work]);
         }
     }
 
-    /// Reads applied entries from `first` on. The result is empty if there are none yet.
-    /// `select` turns them into the result.
+    /// Reads applied entries starting at `first`, and maps them with `select`. The list is empty if
+    /// none has been applied yet.
     pub(crate) fn applied_entries<T: Send + 'static>(
         &self,
         first: u64,
         bytes_max: usize,
         select: fn(&Applier<M>, Vec<Entry>) -> T,
     ) -> Pending<T, ReadError> {
-        // The storage may still have other entries at indices that are not durable.
+        // Beyond the durable index, the storage may still hold entries that have been replaced.
         let durable = self.status.get().durable;
         self.export(move |applier| {
             let entries = applier.applied_entries(first, durable, bytes_max);
@@ -270,7 +276,7 @@ impl<M: RawStateMachine> Runtime<M> {
         pending
     }
 
-    /// Gives a read to the state machine's thread. Refuses it if too many wait there.
+    /// Queues a read for the apply thread, or rejects it if the queue is full.
     pub(crate) fn serve_read(&self, task: Box<dyn ReadTask<M>>) {
         let (refused, error) = match self.apply.offer(ApplyWork::Read(task), 0) {
             Ok(()) => return,
@@ -286,7 +292,7 @@ impl<M: RawStateMachine> Runtime<M> {
 impl<M: RawStateMachine> Deliver for Runtime<M> {
     fn message(&self, message: Box<Message>) {
         let bytes = message.bytes();
-        // A message may always be lost.
+        // Raft tolerates lost messages.
         let _ = self.inbox.offer(EngineInput::message(message), bytes);
     }
 
@@ -297,12 +303,12 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn refused(&self, refused: error::Refused) {
-        // It comes again as long as it is true.
+        // If this is dropped, the next rejected connection reports it again.
         let _ = self.inbox.offer(EngineInput::Refused(refused), 0);
     }
 
     fn found(&self, peer: ReplicaId, address: &str) {
-        // The next connection tells it again.
+        // If this is dropped, the next connection reports it again.
         let _ = self
             .inbox
             .offer(EngineInput::Found(peer, address.into()), 0);
@@ -313,7 +319,7 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn tell(&self, event: &Event) {
-        // The user's part may panic. The cluster's threads can't stop the replica.
+        // The listener may panic, and unwinding a transport thread would not stop the replica.
         let tell = || self.observer.tell(event);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(tell)) {
             self.fail(panicked(&*panic));
@@ -326,7 +332,7 @@ fn spawn<M: RawStateMachine>(raft_thread: RaftThread<M>) -> io::Result<()> {
     thread.spawn(move || raft_thread.run()).map(drop)
 }
 
-/// Ends the wait for an input that was not taken in: it changed nothing.
+/// Fails a request that was never queued and therefore had no effect.
 fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>, status: &SharedStatus) {
     let (input, propose, read, members) = match refused {
         Refused::Full(input) => (
@@ -353,7 +359,7 @@ fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>, status: &SharedS
         EngineInput::Read(task) | EngineInput::ReadAtLeast(_, task) => task.fail(read),
         EngineInput::Ask(_, answer) => answer.send(Err(read)),
         EngineInput::ChangeMembers(change) => change.answer.send(Err(members)),
-        // Dropping the request answers that nobody took over.
+        // Dropping the request reports that leadership was not transferred.
         EngineInput::TransferLeadership(request) => drop(request),
         EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::PieceStored(_) => {}
         EngineInput::Reading(..) | EngineInput::Found(..) | EngineInput::Refused(_) => {}

@@ -40,7 +40,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 }
 
-/// Waits with exponential backoff, and publishes the error in the log and the status.
+/// An exponential backoff that publishes the error in the log and the status.
 pub(super) struct Backoff<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
     /// The last delay, or `None` while applying is not paused.

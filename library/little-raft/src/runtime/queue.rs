@@ -1,17 +1,17 @@
-//! A queue in front of one thread. The thread takes all items at once that have come meanwhile.
+//! A multi-producer queue whose single consumer takes all pending items at once.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Limits for items that come from outside (rule 12). Beyond them, items are refused.
+/// The limits on external items, beyond which they are rejected.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     pub(super) count_max: usize,
     pub(super) bytes_max: usize,
 }
 
-/// Why an item was not taken in.
+/// An item that was rejected, with the reason.
 #[derive(Debug, PartialEq)]
 pub(super) enum Refused<T> {
     Full(T),
@@ -26,10 +26,10 @@ pub(super) struct Queue<T> {
 
 struct State<T> {
     items: VecDeque<T>,
-    /// How many of the items came from outside, and how many bytes they have.
+    /// The number of external items. `bytes` is their total size.
     count: usize,
     bytes: usize,
-    /// The thread behind the queue sleeps, and must be woken.
+    /// Whether the consumer is asleep and must be woken.
     sleeps: bool,
     is_closed: bool,
 }
@@ -49,7 +49,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Puts in an item from outside, unless too much waits.
+    /// Queues an external item, unless the queue is full or closed.
     pub(super) fn offer(&self, item: T, bytes: usize) -> Result<(), Refused<T>> {
         let mut state = self.lock();
         if state.is_closed {
@@ -59,7 +59,7 @@ impl<T> Queue<T> {
             count_max,
             bytes_max,
         } = self.limits;
-        // One item always fits, however large.
+        // The first item is always accepted, regardless of its size.
         if state.count >= count_max || (state.count > 0 && state.bytes + bytes > bytes_max) {
             return Err(Refused::Full(item));
         }
@@ -69,8 +69,8 @@ impl<T> Queue<T> {
         Ok(())
     }
 
-    /// Puts in an item of the replica's own threads. There is always room for it: such an item answers one that was handed
-    /// out, so there are never many. A closed queue drops it.
+    /// Queues an item from one of the replica's own threads, or drops it if the queue is closed. No
+    /// limit applies, because each such item corresponds to work that is already bounded.
     pub(super) fn push(&self, item: T) {
         let state = self.lock();
         if state.is_closed {
@@ -80,8 +80,8 @@ impl<T> Queue<T> {
         self.put(state, item);
     }
 
-    /// Takes all items. If there are none, sleeps first, for at most `timeout`, and then gives an empty list. Gives `None` once
-    /// the queue is closed.
+    /// Takes all items, waiting up to `timeout` for the first one. Returns an empty list on
+    /// timeout, and `None` once the queue is closed.
     pub(super) fn take(&self, timeout: Duration) -> Option<VecDeque<T>> {
         let begun = Instant::now();
         let mut state = self.lock();
@@ -98,13 +98,13 @@ impl<T> Queue<T> {
         (!state.is_closed).then(|| state.take())
     }
 
-    /// Lets nothing more in. What waits can be [drained](Self::drain).
+    /// Closes the queue. The remaining items can be [drained](Self::drain).
     pub(super) fn close(&self) {
         self.lock().is_closed = true;
         self.filled.notify_all();
     }
 
-    /// Takes out the items that were left when the queue was closed.
+    /// Removes and returns the items that remain after closing.
     pub(super) fn drain(&self) -> VecDeque<T> {
         self.lock().take()
     }
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn what_comes_from_outside_is_bounded_in_count_and_in_bytes() {
         let queue = queue();
-        assert_eq!(queue.offer(1, 100), Ok(()), "one always fits");
+        assert_eq!(queue.offer(1, 100), Ok(()), "the first item always fits");
         assert_eq!(queue.offer(2, 1), Err(Refused::Full(2)));
         assert_eq!(queue.take(SECOND), Some([1].into()));
         assert_eq!((queue.offer(3, 1), queue.offer(4, 1)), (Ok(()), Ok(())));
@@ -178,7 +178,7 @@ mod tests {
                 thread::yield_now();
             }
             queue.close();
-            assert_eq!(sleeper.join().expect("no panic"), None);
+            assert_eq!(sleeper.join().expect("consumer should not panic"), None);
         });
         let queue = self::queue();
         queue.push(1);

@@ -1,4 +1,4 @@
-//! The loop that runs a replica.
+//! The main loop of a replica.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use little_raft_engine::pending;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{ApplyWork, Engine, EngineOutputs, Lateness, step_all};
 
-/// Owns the algorithm: no other thread touches it.
+/// The thread that runs the algorithm and has exclusive access to it.
 pub(super) struct RaftThread<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
     engine: Engine<M>,
     cluster: SharedCluster,
-    /// The version of the membership that the cluster knows.
+    /// The membership version that was last passed to the transport.
     members_version: u64,
     lateness: Lateness,
 }
@@ -34,7 +34,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         }
     }
 
-    /// Runs the replica until it stops, then ends it in order.
+    /// Runs the replica until it stops, and then shuts it down.
     pub(super) fn run(mut self) {
         pending::enter_replica_thread();
         match catch_unwind(AssertUnwindSafe(|| self.run_algorithm())) {
@@ -43,7 +43,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             Err(panic) => self.runtime.fail(panicked(&*panic)),
         }
         let runtime = self.runtime.clone();
-        // Parts of the user may panic when they are dropped. Who waits for the end hears of it all the same.
+        // User code may panic when it is dropped, and waiters must be notified regardless.
         drop(catch_unwind(AssertUnwindSafe(|| self.end())));
         runtime.ended();
     }
@@ -67,7 +67,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         Duration::from_nanos(deadline.saturating_sub(clock::monotonic()))
     }
 
-    /// Hands everything to the thread that it is for. Nothing here blocks.
+    /// Dispatches each output to the responsible thread, without blocking.
     fn carry_out(&mut self, outputs: EngineOutputs<M>) -> Result<(), StopReason> {
         let has_new_members = self.introduce_members();
         let runtime = &self.runtime;
@@ -89,7 +89,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         if let Some(part) = outputs.record {
             let bytes = part.bytes.len();
             if runtime.record.offer(part, bytes).is_err() {
-                // The disk can't keep up.
+                // The recorder's disk cannot keep up.
                 self.engine.lose_record(clock::now());
             }
         }
@@ -98,7 +98,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             .status
             .update(engine.raft(), engine.refused_by(), engine.time_ahead());
         if has_new_members {
-            // One request that waits is enough.
+            // One pending notification is enough.
             let _ = runtime.mark.offer((), 0);
         }
         for event in &outputs.events {
@@ -113,7 +113,8 @@ impl<M: RawStateMachine> RaftThread<M> {
         outputs.stop.map_or(Ok(()), Err)
     }
 
-    /// Tells the cluster who belongs to the group, before anything is sent to a new member. Returns whether that has changed.
+    /// Passes a changed membership to the transport, before anything is sent to a new member.
+    /// Returns whether it has changed.
     fn introduce_members(&mut self) -> bool {
         let membership = self.engine.raft().membership();
         let has_changed = self.members_version != membership.version;
@@ -124,12 +125,12 @@ impl<M: RawStateMachine> RaftThread<M> {
         has_changed
     }
 
-    /// Answers everybody who still waits, and ends all other threads.
+    /// Completes all pending requests, and stops the other threads.
     fn end(mut self) {
         let reason = self.runtime.status.stop_reason();
         self.runtime.refuse_inputs();
         let is_removed = reason == Some(StopReason::Removed);
-        // Before the other threads end: one may still write a large snapshot.
+        // Complete the requests first, because a worker may still be writing a large snapshot.
         match self.runtime.status.is_repairing() {
             true => self.engine.stop_for_repair().wake_all(),
             false => self.engine.stop(is_removed).wake_all(),

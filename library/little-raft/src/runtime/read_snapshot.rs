@@ -1,6 +1,7 @@
-//! Reads the pieces of a snapshot for a follower, each when the engine asks for it.
+//! Reads snapshot chunks for a follower on demand.
 //!
-//! This takes a thread for each follower: a view of a state machine can only be written out from front to back.
+//! Each follower needs its own thread, because a state machine's snapshot can only be written
+//! sequentially.
 
 use std::io;
 use std::sync::Arc;
@@ -13,13 +14,13 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, PieceReader, PieceWriter, Reading, Source};
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Starts to read a snapshot that was found for a follower.
+    /// Starts reading a snapshot for a follower.
     pub(super) fn read_snapshot(self: &Arc<Self>, to: ReplicaId, source: Source<M::Snapshot>) {
         let (offsets, wanted) = channel();
         let label = source.label().clone();
         let started = self.spawn("raft-read-snapshot", move |runtime| {
             if let Err(error) = runtime.read_pieces(to, source, &wanted) {
-                let text = format!("a snapshot for {to} can't be read: {error}");
+                let text = format!("cannot read a snapshot for replica {to}: {error}");
                 runtime.observer.warn(text);
                 runtime.has_read(to, Reading::Failed);
             }
@@ -38,8 +39,9 @@ impl<M: RawStateMachine> Runtime<M> {
         self.inbox.push(EngineInput::Reading(to, reading));
     }
 
-    /// Reads until nobody wants a piece any more. The pieces are usually wanted in order, so the next one is read while the one
-    /// before is on its way. If another one is wanted, the snapshot is written out again from there.
+    /// Reads chunks until no more are requested. Requests are usually sequential, so the next chunk
+    /// is read while the previous one is in transit. An out-of-order request restarts the snapshot
+    /// at its offset.
     fn read_pieces(
         &self,
         to: ReplicaId,
@@ -56,7 +58,7 @@ impl<M: RawStateMachine> Runtime<M> {
                 is_wanted = now_wanted == Some(offset);
                 if !is_wanted {
                     next = now_wanted;
-                    return Err(io::Error::other("another piece is wanted, or none"));
+                    return Err(io::Error::other("chunk is no longer needed"));
                 }
                 let piece = label.piece(offset, data.into(), done);
                 self.has_read(to, Reading::Piece(piece.into()));

@@ -1,4 +1,4 @@
-//! The end of a runtime that a repair replaces. See `builder/supervisor.rs`.
+//! Ends a runtime that a repair will replace. See `builder/supervisor.rs`.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -20,13 +20,13 @@ impl<M: RawStateMachine> Runtime<M> {
         Some(Repair::new(damage.to_string(), SystemTime::now()))
     }
 
-    /// Stops the replica for good, because its repair has failed or was interrupted.
+    /// Stops the replica permanently, because its repair has failed or was interrupted.
     pub(crate) fn abandon_repair(&self, reason: StopReason) {
         self.status.abandon_repair(reason.clone());
         self.report_stop(reason);
     }
 
-    /// Ends the runtime if `find` describes corruption of the current state machine.
+    /// Ends the runtime if `find` reports corruption in the current state machine.
     #[cfg(feature = "internals")]
     pub(crate) fn report_damage(
         self: &Arc<Self>,
@@ -43,8 +43,8 @@ impl<M: RawStateMachine> Runtime<M> {
         self.apply.push(ApplyWork::Export(Box::new(check)));
     }
 
-    /// Rejects the reads among work that the apply thread will not do. Dropping the other work
-    /// reports an unknown outcome.
+    /// Discards work that the apply thread will not run. Reads and snapshot requests are rejected,
+    /// and dropping any other work reports an unknown outcome.
     pub(super) fn discard(&self, works: impl IntoIterator<Item = ApplyWork<M>>) {
         for work in works {
             match work {
@@ -64,7 +64,7 @@ pub(super) fn closed(status: &SharedStatus) -> ReadError {
     }
 }
 
-/// An answer that reports why the runtime has ended if it is dropped unsent.
+/// A reply handle that reports why the runtime has ended if it is dropped without a result.
 pub(super) struct Reply<T> {
     answer: Option<Answer<T, ReadError>>,
     status: Arc<SharedStatus>,

@@ -1,4 +1,5 @@
-//! Reads the log and the snapshots now and then. Damage is then found while the others still have the data.
+//! Periodically reads the log and the snapshots, so that corruption is detected while the other
+//! replicas still have the data.
 
 use std::fs;
 use std::io::{self, ErrorKind, Read};
@@ -13,13 +14,13 @@ use little_raft_engine::error::{StopReason, StorageError};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{LogReader, SnapshotFiles};
 
-/// A pass reads this many bytes at a time, and pauses after them: 10 MB a second.
+/// The number of bytes to read between two pauses, which limits a scan to 10 MB/s.
 const STEP_BYTES: usize = 1_000_000;
 const PAUSE: Duration = Duration::from_millis(100);
-/// The time between two looks at whether the group can spare this member.
+/// The interval between checks of whether the cluster can do without this member.
 const SPARE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The stored data of one replica.
+/// A scanner for the stored data of one replica.
 pub(super) struct Scrub {
     pub(super) healing: Healing,
     pub(super) log: Arc<dyn LogReader>,
@@ -27,7 +28,8 @@ pub(super) struct Scrub {
 }
 
 impl Scrub {
-    /// Makes a pass after each interval, and at once if a read has met damage. Damage stops the replica.
+    /// Scans once per interval, and immediately after a read has encountered corruption. Corruption
+    /// ends the runtime.
     pub(super) fn run<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), StopReason> {
         while runtime
             .scrub
@@ -52,7 +54,8 @@ impl Scrub {
             .map_err(StopReason::DamagedSnapshot)
     }
 
-    /// Only the newest snapshot is needed. An older one is kept in case that one gets damaged.
+    /// Verifies all snapshots. Only the newest is required, so a corrupt older one is simply
+    /// deleted.
     fn read_snapshots<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
         let mut positions = self.snapshots.positions();
         positions.sort_by_key(|position| position.index);
@@ -73,7 +76,7 @@ impl Scrub {
     }
 
     fn read_log<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
-        // Later entries may be replaced while they are read.
+        // Stop at the commit index, because later entries may be replaced during the scan.
         let status = runtime.status.get();
         let (mut next, last) = (1, status.committed.min(status.durable));
         loop {
@@ -89,7 +92,7 @@ impl Scrub {
                 Err(StorageError::Damaged(damage)) => return Err(damage),
                 Err(StorageError::Compacted(_)) => STEP_BYTES,
                 Err(error) => {
-                    let text = format!("the log can't be checked for damage: {error}");
+                    let text = format!("cannot check the log for corruption: {error}");
                     runtime.observer.warn(text);
                     return Ok(());
                 }
@@ -108,7 +111,7 @@ impl Scrub {
         let mut stream = match self.snapshots.open(position) {
             Ok(stream) => stream,
             Err(StorageError::Damaged(damage)) => return Err(damage),
-            // A newer one has taken its place.
+            // A newer snapshot has replaced it.
             Err(_) => return Ok(()),
         };
         loop {
@@ -120,7 +123,7 @@ impl Scrub {
                     return Err(error.to_string().into());
                 }
                 Err(error) => {
-                    let text = format!("a snapshot can't be checked for damage: {error}");
+                    let text = format!("cannot check a snapshot for corruption: {error}");
                     runtime.observer.warn(text);
                     return Ok(());
                 }
@@ -128,7 +131,8 @@ impl Scrub {
         }
     }
 
-    /// The replica works without the damaged bytes, but could not start again. So it runs on as long as its group needs it.
+    /// Ends the runtime once the cluster can do without this member. Until then, the replica keeps
+    /// running, because it needs the corrupt data only to restart.
     fn stop_once_spared<M: RawStateMachine>(
         &self,
         runtime: &Runtime<M>,
@@ -150,7 +154,7 @@ impl Scrub {
     }
 }
 
-/// Waits for the time that so many bytes may take. Returns whether the replica still runs.
+/// Sleeps in proportion to the number of bytes read. Returns whether the replica is still running.
 fn pause<M: RawStateMachine>(runtime: &Runtime<M>, bytes: usize) -> bool {
     let time = PAUSE.mul_f64(bytes as f64 / STEP_BYTES as f64);
     runtime.scrub.take(time).is_some()

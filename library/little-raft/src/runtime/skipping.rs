@@ -1,7 +1,9 @@
-//! The start of a replica whose state machine has failed at an entry before. [`crate::skip`] has the rules.
+//! Handles poison entries at startup, which are entries at which the state machine has previously
+//! failed. See [`Agreement`] for the rules.
 //!
-//! The apply thread applies nothing until it knows what to do with that entry. The algorithm runs meanwhile, so the group can commit
-//! its agreement. That stands behind the entry in the log, and is read from the storage.
+//! The apply thread waits until it is decided whether to skip the entry. The algorithm keeps
+//! running in the meantime, so that the cluster can commit that decision. The decision follows the
+//! entry in the log, and is read directly from storage.
 
 use std::io;
 use std::thread;
@@ -14,14 +16,15 @@ use little_raft_engine::error::{StopReason, StorageError};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Agreement, Applier, EngineInput};
 
-/// The time between two looks at the log and the notes.
+/// The interval at which the log and the notes are polled.
 const INTERVAL: Duration = Duration::from_millis(20);
-/// A replica waits so many election timeouts for the news of a skip, before it tries the entry again.
+/// The number of election timeouts that a replica waits for a skip decision before it retries the
+/// entry.
 const PATIENCE: u32 = 10;
-/// A replica that has agreed says after so many election timeouts what it waits for, and again after as many.
+/// The number of election timeouts between warnings while a replica waits for a majority to agree.
 const REMINDER: u32 = 25;
 
-/// Tells the applier which entries it skips. Returns `false` if the replica stops before that is known.
+/// Determines which entries the applier must skip. Returns `false` if the replica stops first.
 pub(super) fn prepare<M: RawStateMachine>(
     runtime: &Runtime<M>,
     applier: &mut Applier<M>,
@@ -47,7 +50,8 @@ pub(super) fn prepare<M: RawStateMachine>(
     Ok(true)
 }
 
-/// Returns the reason to stop after a panic at `entry`. An operator can skip the entry only if it is noted.
+/// Writes a note about a panic at `entry`, and returns the stop reason. An operator can skip the
+/// entry only if the note exists.
 pub(super) fn failed(notes: &Notes, entry: EntryId, text: &str) -> StopReason {
     match notes.add_failed(entry) {
         Ok(()) => StopReason::Command {
@@ -55,21 +59,22 @@ pub(super) fn failed(notes: &Notes, entry: EntryId, text: &str) -> StopReason {
             text: text.into(),
         },
         Err(error) => {
-            let text = format!("{text} (at entry {entry}, and that could not be noted: {error})");
+            let text = format!("{text} (at entry {entry}; cannot record the failure: {error})");
             StopReason::Panic(text.into())
         }
     }
 }
 
-/// The end of the wait for one entry.
+/// The result of waiting for a decision about one entry.
 enum Outcome {
-    /// The group skips the entry.
+    /// The cluster has decided to skip the entry.
     Skip,
-    /// No skip is known, and this replica has not agreed to one. The program may have been corrected.
+    /// There is no decision, and this replica has not agreed to skip the entry. The binary may have
+    /// been fixed.
     TryAgain,
-    /// A snapshot takes the place of the entry.
+    /// A snapshot has replaced the entry.
     Overtaken,
-    /// The replica stops.
+    /// The replica is stopping.
     Stopped,
 }
 
@@ -85,7 +90,7 @@ fn wait<M: RawStateMachine>(
     while !runtime.apply.is_closed() {
         let status = runtime.status.get();
         let election = status.timing.election;
-        // The storage may still have other entries at indexes that are not durable.
+        // Beyond the durable index, the storage may still hold entries that have been replaced.
         match read(
             applier,
             &mut agreement,
@@ -102,12 +107,13 @@ fn wait<M: RawStateMachine>(
             return Ok(Outcome::Skip);
         } else if note != Some(Note::Agreed) {
             let is_over = begun.elapsed() >= PATIENCE * election;
-            // An operator may agree just now. Then the note has another name, and stays.
+            // If an operator agrees concurrently, the note is renamed and the removal has no
+            // effect.
             if is_over && (note.is_none() || notes.remove(entry, Note::Failed).map_err(unusable)?) {
                 return Ok(Outcome::TryAgain);
             }
         } else if Instant::now() >= propose_at && status.leader.is_some() {
-            // A proposal may be lost, so it is repeated until the log has it.
+            // The proposal may be lost, so repeat it until it appears in the log.
             if let Some(command) = agreement.missing(status.id, &status.members) {
                 runtime.inbox.push(EngineInput::Skip(command));
                 propose_at = Instant::now() + election;
@@ -137,12 +143,12 @@ fn read<M: RawStateMachine>(
 
 fn reminder(entry: EntryId) -> String {
     format!(
-        "this replica applies nothing until a majority has agreed to skip entry {entry}; if the others have applied that entry, \
-         replace this replica"
+        "applying is paused until a majority agrees to skip entry {entry}; if the other replicas \
+         have applied that entry, replace this replica"
     )
 }
 
 fn unusable(error: io::Error) -> StopReason {
-    let text = format!("the folder `skips` in its data directory can't be used: {error}");
+    let text = format!("cannot access `skips` in the data directory: {error}");
     StopReason::Storage(text.into())
 }

@@ -1,8 +1,10 @@
-//! Hands a snapshot to the state machine's [`Stager`] while it arrives, so that its data is written only once.
+//! Streams an incoming snapshot to the state machine's [`Stager`], so that its data is written only
+//! once.
 //!
-//! The storage gets a small snapshot in its place: the sessions, and the name that the stager has given to the data. So the rest of the
-//! library sees an ordinary snapshot, which is durable before the log begins after it (rule 10). It is never sent to another replica,
-//! because a durable machine sends only views of its state.
+//! The storage receives a small placeholder snapshot, which contains the sessions and the stager's
+//! name for the data. The rest of the library therefore sees an ordinary snapshot, which is durable
+//! before the log is truncated, so that installation stays atomic. The placeholder is never sent to
+//! another replica, because a durable state machine sends only fresh snapshots of its state.
 
 use little_raft_engine::raw::Kind;
 use std::io::{self, Read, Write};
@@ -19,10 +21,11 @@ use little_raft_engine::raw::{RawStateMachine, Stager};
 use little_raft_engine::storage::{self, SnapshotFiles, SnapshotSink, SnapshotStream};
 use little_raft_engine::{FullSnapshot, read_with};
 
-/// The most pieces that wait for the stager (rule 12). The sender waits for room.
+/// The maximum number of chunks queued for the stager. The sender blocks at this limit.
 const PIECES_MAX: usize = 32;
 
-/// Returns the files into which the snapshots of other replicas go: through the machine's stager, if it has one.
+/// Returns the store for incoming snapshots, which routes them through the state machine's stager
+/// if it has one.
 pub fn staged<M: RawStateMachine>(
     files: Arc<dyn SnapshotFiles>,
     machine: &M,
@@ -73,7 +76,7 @@ impl SnapshotFiles for StagedFiles {
     }
 }
 
-/// The small snapshot that stands for staged data.
+/// The placeholder snapshot that refers to the staged data.
 type Staged = io::Result<FullSnapshot<Vec<u8>>>;
 
 struct StagingSink {
@@ -114,7 +117,8 @@ impl SnapshotSink for StagingSink {
 }
 
 impl Drop for StagingSink {
-    /// The stager finds its stream cut short, and removes what it has. The next snapshot begins only after that.
+    /// Truncates the stream, which makes the stager delete its partial data, and waits for that so
+    /// that the next snapshot cannot overlap with it.
     fn drop(&mut self) {
         if let Some((pieces, thread)) = self.running.take() {
             drop(pieces);
@@ -123,7 +127,7 @@ impl Drop for StagingSink {
     }
 }
 
-/// The pieces as one stream. It ends when their sender is dropped.
+/// A reader over the incoming chunks, which reaches EOF when the sender is dropped.
 struct PieceStream {
     arriving: Receiver<Bytes>,
     piece: Bytes,

@@ -1,7 +1,9 @@
-//! The end of a replica, asked for or not: everybody who waits is answered, and every thread is gone.
+//! Shuts down a replica, on request or after a failure. All pending requests are completed, and all
+//! threads exit.
 //!
-//! To end a replica is to close its inbox. The raft thread sees that, refuses the inputs that are left, lets the other threads
-//! finish, and answers all who still wait. The last are those who wait for the end itself.
+//! Shutdown starts by closing the inbox. The Raft thread then rejects the remaining inputs,
+//! completes the pending requests and joins the other threads. Callers that are waiting for the
+//! shutdown itself are notified last.
 
 use std::any::Any;
 use std::io;
@@ -22,16 +24,17 @@ use little_raft_engine::event::Event;
 use little_raft_engine::pending::{self, Answer, Pending};
 use little_raft_engine::raw::RawStateMachine;
 
-/// How long a leader that stops waits at most for its successor: there may be none left.
+/// The maximum time that a stopping leader waits for a successor, because none may be available.
 const TRANSFER_MAX: Duration = Duration::from_millis(500);
-/// The time between two looks at whether the successor has taken over.
+/// The polling interval during a leadership transfer.
 const TRANSFER_LOOK: Duration = Duration::from_millis(5);
 
-/// The end of a replica, and those who wait for it.
+/// The shutdown state of a runtime.
 pub(super) struct End {
-    /// `None` once all threads are gone.
+    /// The callers that are waiting for the shutdown, or `None` once all threads have exited.
     waiting: Mutex<Option<Vec<Answer<(), StopReason>>>>,
-    /// When the replica ends, whoever leads by then. `u64::MAX` as long as nobody has asked it to stop.
+    /// The deadline at which the replica stops even if it is still the leader, or `u64::MAX` if no
+    /// stop has been requested.
     stop_by: AtomicU64,
 }
 
@@ -45,7 +48,8 @@ impl Default for End {
 }
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Resolves once all threads are gone, and the storage and the state machine are dropped.
+    /// Resolves once all threads have exited, and the storage and the state machine have been
+    /// dropped.
     pub(crate) fn when_ended(&self) -> Pending<(), StopReason> {
         let (answer, pending) = Answer::new();
         let mut waiting = lock(&self.end.waiting);
@@ -58,20 +62,21 @@ impl<M: RawStateMachine> Runtime<M> {
         pending
     }
 
-    /// Begins an orderly stop.
+    /// Starts a graceful shutdown.
     pub(crate) fn stop(&self) {
         let election = self.status.get().timing.election;
         let stop_by = clock::monotonic() + election.min(TRANSFER_MAX).as_nanos() as u64;
         let before = self.end.stop_by.fetch_min(stop_by, Ordering::AcqRel);
         if before == u64::MAX {
-            // A leader that stops transfers leadership first, so that nobody has to find out that it is gone.
+            // Transfer leadership first, so that the followers do not have to wait for an election
+            // timeout.
             let input = Input::TransferLeadership(None);
             self.inbox.push(EngineInput::Raft(input));
         }
     }
 
-    /// Transfers leadership before a failure that leaves the algorithm working. Blocks until this replica leads no more, for
-    /// [`TRANSFER_MAX`] at most.
+    /// Transfers leadership before a failure that does not affect the algorithm. Blocks until this
+    /// replica is no longer the leader, for at most [`TRANSFER_MAX`].
     pub(super) fn hand_over(&self) {
         let leads = || self.status.get().has_successor();
         if leads() {
@@ -84,19 +89,20 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
-    /// When the replica ends at the latest, if it was asked to stop.
+    /// Returns the shutdown deadline, or `u64::MAX` if no stop has been requested.
     pub(super) fn stop_by(&self) -> u64 {
         self.end.stop_by.load(Ordering::Acquire)
     }
 
-    /// Whether the replica was asked to stop, and need not wait for a successor any more.
+    /// Returns whether a stop was requested and the wait for a successor is over.
     pub(super) fn is_stop_due(&self) -> bool {
         let stop_by = self.stop_by();
         let is_asked = stop_by < u64::MAX;
         is_asked && (clock::monotonic() >= stop_by || !self.status.get().has_successor())
     }
 
-    /// All threads are gone, and the storage and the cluster are released.
+    /// Notifies the waiters that all threads have exited, and that the storage and the transport
+    /// are released.
     pub(super) fn ended(&self) {
         let waiting = lock(&self.end.waiting).take();
         for answer in waiting.into_iter().flatten() {
@@ -109,7 +115,7 @@ impl<M: RawStateMachine> Runtime<M> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Begins the end, for this reason, and does not wait for it. The first reason counts.
+    /// Starts the shutdown without waiting for it. Only the first reason is recorded.
     pub(super) fn fail(&self, reason: StopReason) {
         let repair = self.repair_for(&reason);
         let is_final = repair.is_none();
@@ -121,7 +127,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     pub(super) fn report_stop(&self, reason: StopReason) {
-        // The user's part may panic. The replica ends in order all the same.
+        // A panic in the listener must not interrupt the shutdown.
         let tell = || self.observer.tell(&Event::Stopped(reason));
         drop(catch_unwind(AssertUnwindSafe(tell)));
     }
@@ -132,7 +138,7 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
-    /// Lets all threads but the raft thread finish, and waits for them.
+    /// Stops and joins all threads except the Raft thread.
     pub(super) fn end_workers(&self) {
         self.cancellation.cancel();
         self.log.close();
@@ -142,15 +148,16 @@ impl<M: RawStateMachine> Runtime<M> {
         self.scrub.close();
         self.apply.close();
         self.downloads.close();
-        // One may start another before it ends.
+        // A worker may spawn another one before it exits.
         while let Some(worker) = { lock(&self.workers).pop() } {
             let _ = worker.join();
         }
-        // Dropping the work that a failed applier left answers its users that the outcome is unknown.
+        // Dropping the work that a failed applier left behind reports an unknown outcome to its
+        // callers.
         self.discard(self.apply.drain());
     }
 
-    /// Starts a thread for a part that not all replicas have.
+    /// Starts a thread for an optional component, if it is present.
     pub(super) fn spawn_for<T: Send + 'static>(
         self: &Arc<Self>,
         name: &str,
@@ -160,7 +167,7 @@ impl<M: RawStateMachine> Runtime<M> {
         part.map_or(Ok(()), |part| self.spawn(name, move |runtime| body(runtime, part)))
     }
 
-    /// Starts a thread of this replica. An error or a panic of its body stops the replica.
+    /// Starts a worker thread. An error or a panic in `body` stops the replica.
     pub(super) fn spawn(
         self: &Arc<Self>,
         name: &str,
@@ -186,9 +193,9 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The reason that a panic gives.
+/// Converts a panic payload into a stop reason.
 pub(crate) fn panicked(panic: &(dyn Any + Send)) -> StopReason {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    StopReason::Panic(text.unwrap_or("of no text").into())
+    StopReason::Panic(text.unwrap_or("no panic message").into())
 }

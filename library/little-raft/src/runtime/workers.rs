@@ -1,4 +1,4 @@
-//! The bodies of the other threads. Each serves one queue.
+//! The main loops of the worker threads. Each consumes one queue.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,16 +22,17 @@ use little_raft_engine::{
     LogWriter, Reading, Recording,
 };
 
-/// How long to wait before a full storage is tried again.
+/// The delay before a write to a full disk is retried.
 const RETRY_FULL: Duration = Duration::from_millis(200);
 /// The interval between two calls of [`Storage::maintain`](crate::storage::Storage::maintain).
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time without a piece after which a snapshot counts as abandoned. Its sender gives up earlier.
+/// The time without a chunk after which an incoming snapshot is considered abandoned. The sender
+/// times out earlier.
 const ABANDONED: Duration = Duration::from_secs(120);
 /// How long a stopping replica continues to apply committed entries.
 const STOP_GRACE: Duration = Duration::from_millis(250);
 
-/// Makes writes durable: all that have queued up, with one flush.
+/// Persists the queued writes, with one fsync per batch.
 pub(super) fn write_log<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut log: LogWriter,
@@ -53,8 +54,9 @@ pub(super) fn write_log<M: RawStateMachine>(
         if writes.is_empty() && !is_full {
             continue;
         }
-        // Rule 2: a failed write or flush ends this thread, and so the replica (`Runtime::fail`). Only a write that was not
-        // begun, because the storage is full, is tried again.
+        // A failed write or fsync stops the replica (`Runtime::fail`), because the page cache
+        // cannot be trusted afterward. A write is retried only if it never started because the disk
+        // was full.
         let begun = clock::monotonic();
         let mut outcome = log.run(writes)?;
         let time = Duration::from_nanos(clock::monotonic() - begun);
@@ -75,7 +77,7 @@ pub(super) fn write_log<M: RawStateMachine>(
     Ok(log.maintain()?)
 }
 
-/// Reads old entries for followers that lag, and stores the snapshot that arrives when this replica lags.
+/// Reads old entries for lagging followers, and stores incoming snapshots.
 pub(super) fn keep_files<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut files: Files,
@@ -94,14 +96,14 @@ pub(super) fn keep_files<M: RawStateMachine>(
             files.pause_snapshot();
         }
         if std::mem::take(&mut files.has_met_damage) {
-            // One request that waits is enough.
+            // One pending request is enough.
             let _ = runtime.scrub.offer((), 0);
         }
     }
     Ok(())
 }
 
-/// Keeps the record of this replica.
+/// Writes the flight recorder's files.
 pub(super) fn keep_record<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut keep: RecordKeeper,
@@ -111,7 +113,7 @@ pub(super) fn keep_record<M: RawStateMachine>(
         for part in parts {
             if let Err(error) = keep(part) {
                 if !std::mem::replace(&mut has_failed, true) {
-                    let text = format!("the record of this replica has gaps: {error}");
+                    let text = format!("cannot write the flight recording, which will have gaps: {error}");
                     runtime.observer.warn(text);
                 }
             }
@@ -124,7 +126,7 @@ pub(super) fn keep_record<M: RawStateMachine>(
     Ok(())
 }
 
-/// Keeps the mark of this member, and tells how its repair goes.
+/// Updates the member file, and reports the progress of a repair.
 pub(super) fn keep_mark<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut keeper: MarkKeeper,
@@ -168,7 +170,7 @@ pub(super) fn apply<M: RawStateMachine>(
         Err(StopReason::Panic(text)) => match notes.zip(applier.applying()) {
             Some((notes, entry)) => skipping::failed(notes, entry, &text),
             None => {
-                let text = format!("{text} (the state machine was at {})", applier.applied());
+                let text = format!("{text} (last applied entry: {})", applier.applied());
                 StopReason::Panic(text.into())
             }
         },
@@ -180,7 +182,7 @@ pub(super) fn apply<M: RawStateMachine>(
     ) {
         runtime.hand_over();
     }
-    // The reason is set before the remaining waits end, because their owners may ask for it.
+    // Set the reason before the remaining requests fail, because their callers may read it.
     runtime.fail(reason);
     runtime.discard(works);
     Ok(())
@@ -204,7 +206,7 @@ fn apply_all<M: RawStateMachine>(
             report(runtime, snapshots, done);
         }
     }
-    // An orderly stop applies a short backlog. The outcome of the remaining entries is unknown.
+    // A graceful shutdown applies a short backlog. The outcome of the remaining entries is unknown.
     let is_failure = |reason: StopReason| reason.is_failure();
     if !runtime.status.stop_reason().is_some_and(is_failure) {
         let deadline = Instant::now() + STOP_GRACE;
@@ -240,7 +242,7 @@ fn report<M: RawStateMachine>(
     }
 }
 
-/// Writes a snapshot to storage, on a thread of its own: it may take minutes.
+/// Writes a snapshot to storage on a separate thread, because it may take minutes.
 fn save<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     snapshots: Arc<dyn SnapshotFiles>,
@@ -255,7 +257,7 @@ fn save<M: RawStateMachine>(
         if let Err(error) = &saved {
             let at = base.position;
             runtime.observer.warn(format!(
-                "no snapshot of the state at {at} was saved; the log grows on: {error}"
+                "cannot save a snapshot at {at}, so the log will keep growing: {error}"
             ));
         }
         let base = saved.map(|()| base).map_err(|error| error.to_string().into());
@@ -264,7 +266,7 @@ fn save<M: RawStateMachine>(
     });
     if let Err(error) = started {
         runtime.observer.warn(format!(
-            "no thread for a snapshot; the log grows on: {error}"
+            "cannot start a snapshot thread, so the log will keep growing: {error}"
         ));
         runtime
             .inbox

@@ -1,4 +1,4 @@
-//! Adds a replica that requests to join.
+//! Handles join requests.
 
 use little_raft_core::{ChangeError, Codec, Member};
 use little_raft_engine::error::MembersError;
@@ -11,7 +11,7 @@ use crate::members::MemberChange;
 use crate::replica::Replica;
 
 /// Blocks until `newcomer` is a member, and returns the cluster id. Returns `None` if the replica
-/// is gone.
+/// has been dropped.
 pub(super) fn add<M: RawStateMachine>(
     replica: &dyn Fn() -> Option<Replica<M>>,
     newcomer: Newcomer,
@@ -19,11 +19,11 @@ pub(super) fn add<M: RawStateMachine>(
     let status = replica()?.status();
     let cluster_id = status.cluster_id;
     if let Some(wanted) = newcomer.cluster.filter(|&wanted| wanted != cluster_id) {
-        let text = format!("it belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
+        let text = format!("replica belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
         return Some(Err(Failure::Refused(text)));
     }
-    // A witness or a lagging replica may not know the current version. In that case, the newcomer
-    // is added, and stops when it reaches that version in the log.
+    // A witness or a lagging replica may report an outdated version. The new replica is then added,
+    // and stops when it reaches the newer version in the log.
     if !newcomer.witness && newcomer.version < status.cluster_version {
         return Some(Err(Failure::TooOld(status.cluster_version)));
     }
@@ -41,7 +41,7 @@ pub(super) fn add<M: RawStateMachine>(
             let checked = status.when(move |latest| check_expected(&latest.members, &member));
             match checked.wait_timeout(JOIN_TIMEOUT) {
                 Ok(Ok(checked)) => checked.map_err(Failure::Refused),
-                _ => Err(Failure::NotNow("its membership is out of date".into())),
+                _ => Err(Failure::NotNow("the replica's membership is out of date".into())),
             }
         }
         Err(error @ MembersError::Refused(ChangeError::UnderWay | ChangeError::NoQuorum(_))) => {

@@ -1,27 +1,29 @@
-//! How quick networks and disks are, and the timeouts that this allows.
+//! Tracks network and disk latency, and derives recommended timeouts from it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use little_raft_core::{ReplicaId, Timing};
 
-/// An election timeout should be this many times as long as a round trip, so that a late heartbeat starts no election.
+/// The minimum election timeout in round trips, so that a late heartbeat does not start an
+/// election.
 const ROUND_TRIPS: u32 = 10;
-/// And this many times as long as a flush: a vote waits for one.
+/// The minimum election timeout in fsyncs, because each vote waits for one.
 const FLUSHES: u32 = 4;
-/// The election timeout is this many times as long as the heartbeat interval, as by default.
+/// The ratio of the election timeout to the heartbeat interval, as in the defaults.
 const HEARTBEATS: u32 = 8;
-/// Time in which the longest flush counts.
+/// The window over which the maximum fsync latency is tracked.
 const PERIOD: Duration = Duration::from_secs(60);
-/// Time in which a warning comes once.
+/// The minimum interval between two warnings.
 const SILENCE: Duration = Duration::from_secs(3_600);
 
-/// The measurements of one replica.
+/// The latency measurements of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    /// The round trip to each follower, if this replica leads.
+    /// The round-trip time to each follower, if this replica is the leader.
     pub(crate) round_trips: BTreeMap<ReplicaId, Duration>,
-    /// The longest flush of this period and of the one before, and when this one began.
+    /// The maximum fsync latency in the current and the previous window, and the start of the
+    /// current one.
     flushes: (Duration, Duration, Option<Instant>),
     warned: Option<Instant>,
 }
@@ -35,12 +37,12 @@ impl Pace {
         *longest = time.max(*longest);
     }
 
-    /// The longest flush of the last minute or two.
+    /// Returns the maximum fsync latency during the last one to two minutes.
     pub(crate) fn flush(&self) -> Duration {
         self.flushes.0.max(self.flushes.1)
     }
 
-    /// The shortest timeouts that fit, but not shorter than the defaults.
+    /// Returns the shortest suitable timeouts, but never less than the defaults.
     pub(crate) fn fitting(&self) -> Timing {
         let trip = self.round_trips.values().max().copied();
         let trip = trip.unwrap_or_default() * ROUND_TRIPS;
@@ -52,7 +54,7 @@ impl Pace {
         }
     }
 
-    /// Returns what to warn of, if a follower is too far away for these timeouts.
+    /// Returns a warning if a follower's round-trip time is too long for these timeouts.
     pub(crate) fn warning(&mut self, now: Instant, timing: Timing) -> Option<String> {
         let furthest = self.round_trips.iter().max_by_key(|(_, time)| **time);
         let (id, time) = furthest.filter(|(_, time)| **time * ROUND_TRIPS > timing.election)?;
@@ -63,7 +65,8 @@ impl Pace {
         self.warned = Some(now);
         let (set, fitting) = (timing.election, self.fitting().election);
         Some(format!(
-            "the election timeout of {set:?} is short: replica {id} answers after {time:?}; {fitting:?} would fit"
+            "election timeout of {set:?} is too short: round trip to replica {id} takes {time:?}; \
+             use at least {fitting:?}"
         ))
     }
 }
@@ -86,7 +89,7 @@ mod tests {
         for minute in 1..=2 {
             pace.flushed(begun + minute * PERIOD, 2 * MILLI);
         }
-        assert_eq!(pace.flush(), 2 * MILLI, "the slow one was long ago");
+        assert_eq!(pace.flush(), 2 * MILLI, "the slow fsync should have expired");
     }
 
     #[test]
@@ -96,8 +99,8 @@ mod tests {
         assert_eq!(pace.warning(begun, Timing::default()), None);
         pace.round_trips.insert(ReplicaId(3), 80 * MILLI);
         let warning = pace.warning(begun, Timing::default());
-        let warning = warning.expect("it is far");
-        let told = "replica 3 answers after 80ms; 800ms would fit";
+        let warning = warning.expect("slow follower should cause a warning");
+        let told = "round trip to replica 3 takes 80ms; use at least 800ms";
         assert!(warning.contains(told), "{warning}");
         assert_eq!(pace.warning(begun + MILLI, Timing::default()), None);
         assert!(pace.warning(begun + SILENCE, Timing::default()).is_some());

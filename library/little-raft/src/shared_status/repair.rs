@@ -10,7 +10,7 @@ use little_raft_engine::error::StopReason;
 use super::SharedStatus;
 
 impl SharedStatus {
-    /// Whether the runtime has ended, and the replica is expected to continue with another one.
+    /// Returns whether the runtime has ended and a repair is expected to replace it.
     pub(crate) fn is_repairing(&self) -> bool {
         self.lock().repairing.is_some()
     }
@@ -25,7 +25,7 @@ impl SharedStatus {
         self.look_at_conditions();
     }
 
-    /// Raises the revision above all that `previous` has shown.
+    /// Raises the revision above every revision of `previous`.
     pub(crate) fn continue_revisions(&self, previous: &Self) {
         let revision = previous.lock().status.revision;
         self.lock().status.revision += revision;

@@ -1,4 +1,4 @@
-//! Checks a cluster.
+//! The conformance check for a transport.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -14,25 +14,26 @@ use crate::transport::{Cluster, Deliver, Inbox};
 use little_raft_engine::error::Refused;
 use little_raft_engine::event::Event;
 
-const STARTS: &str = "`start` succeeds where nothing is in the way";
-const ARRIVES: &str = "of the messages that are sent again and again, one arrives";
-const UNALTERED: &str = "messages arrive as they were sent, or not at all";
-const LARGE: &str = "messages of up to `max_message_bytes` arrive";
-const QUICK: &str = "`send` does not block, whether the recipient is there or not";
-const ENDS: &str = "nothing is delivered after the cluster was dropped";
+const STARTS: &str = "`start` succeeds under normal conditions";
+const ARRIVES: &str = "a message that is sent repeatedly is eventually delivered";
+const UNALTERED: &str = "messages are delivered unaltered or not at all";
+const LARGE: &str = "messages of up to `max_message_bytes` are delivered";
+const QUICK: &str = "`send` does not block, even if the recipient is unreachable";
+const ENDS: &str = "nothing is delivered after the transport is dropped";
 
-/// Time in which a message must arrive.
+/// The time within which a message must be delivered.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Time that a thousand calls of `send` may take. A busy machine may hold them up.
+/// The time limit for 1,000 calls to `send`, which is generous to allow for a busy host.
 const SENT_WITHIN: Duration = Duration::from_secs(5);
-/// Time in which something would still arrive after the end.
+/// The time to wait for late deliveries after the transport is dropped.
 const AFTERWARDS: Duration = Duration::from_millis(300);
 
-/// Checks a transport: messages arrive intact, sending never blocks, and delivery ends when it is
-/// dropped. If it supports [requests](Cluster::request), they are checked too.
+/// Checks that a transport delivers messages intact, never blocks in `send`, and stops delivering
+/// when it is dropped. [Requests](Cluster::request) are checked too, if the transport supports
+/// them.
 ///
 /// `connect` returns the transport of replica 1 or 2, which are reachable at `addresses`. Both
-/// belong to cluster 1, and the directory id of each equals its id.
+/// belong to cluster 1, and each replica's directory id equals its replica id.
 ///
 /// ```
 /// use little_raft::cluster::MemoryCluster;
@@ -42,7 +43,7 @@ const AFTERWARDS: Duration = Duration::from_millis(300);
 /// ```
 ///
 /// # Errors
-/// The first promise that it breaks.
+/// Returns the first violated requirement.
 pub fn cluster<C: Cluster>(
     addresses: [&str; 2],
     mut connect: impl FnMut(ReplicaId) -> C,
@@ -73,7 +74,7 @@ pub fn cluster<C: Cluster>(
         one.send(ReplicaId(2), message(2, number, 10_000).into());
     }
     let took = begun.elapsed();
-    let found = || format!("a thousand calls took {took:?}");
+    let found = || format!("1,000 calls took {took:?}");
     ensure(took < SENT_WITHIN, QUICK, found)?;
     drop(two);
     inboxes[1].lock().clear();
@@ -102,20 +103,20 @@ fn arrives(
         thread::sleep(Duration::from_millis(10));
         for arrived in inbox.lock().drain(..) {
             let length = payload(&arrived).len();
-            let found = || format!("one of {length} bytes had another content");
+            let found = || format!("a message of {length} bytes was altered");
             ensure(as_sent(&arrived, to) == arrived, UNALTERED, found)?;
-            // One of the sizes before may have been on its way.
+            // A message of a previously tested size may still have been in transit.
             if length == bytes {
                 return Ok(());
             }
         }
-        let found = || format!("none of {number} messages with {bytes} bytes has arrived");
+        let found = || format!("none of {number} messages of {bytes} bytes was delivered");
         ensure(begun.elapsed() < PATIENCE, promise, found)?;
     }
     Ok(())
 }
 
-/// Returns a message with so many bytes of payload, which depend on its number.
+/// Returns a message whose payload has the given size and is derived from `number`.
 fn message(to: u64, number: u64, bytes: usize) -> Message {
     let from = 3 - to.min(2);
     let pattern = number.to_le_bytes();
@@ -145,7 +146,7 @@ fn payload(message: &Message) -> Bytes {
     }
 }
 
-/// Returns the message with this number and length as it was sent.
+/// Reconstructs the original of a received message from its number and length.
 fn as_sent(arrived: &Message, to: u64) -> Message {
     let number = match &arrived.body {
         Body::Forward(forward) => forward.number,

@@ -7,7 +7,7 @@
 //! use little_raft::storage::MemoryStorage;
 //!
 //! let disk = MemoryStorage::new();
-//! testing::storage(|| disk.clone()).expect("it keeps its promises");
+//! testing::storage(|| disk.clone()).expect("storage should conform");
 //! ```
 
 mod cluster;
@@ -23,18 +23,18 @@ pub use state_machine::state_machine;
 pub use storage::storage;
 pub use upgrade::upgrade;
 
-/// A promise that was not kept.
+/// A requirement that an implementation violates.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("this must hold: {promise}. But {found}")]
+#[error("requirement violated: {promise}; observed: {found}")]
 #[non_exhaustive]
 pub struct Broken {
-    /// The promise, as the documents of the trait give it.
+    /// The requirement, as stated in the trait's documentation.
     pub promise: &'static str,
-    /// The observation that contradicts it.
+    /// The observed behavior that violates the requirement.
     pub found: String,
 }
 
-/// Ends a check unless a promise holds.
+/// Returns an error unless the requirement holds.
 fn ensure(
     holds: bool,
     promise: &'static str,

@@ -1,4 +1,4 @@
-//! Checks the optional requests of a transport.
+//! The conformance check for a transport's optional requests.
 
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,10 +18,10 @@ const HONEST: &str = "`ConnectionRefused` and `Unsupported` mean that a request 
 
 /// The time in which an expected event must occur.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// The request to which the responder replies only once it is released.
+/// A request that blocks the responder until it is released.
 const HANG: &[u8] = b"hang";
 
-/// Responds with the reversed request.
+/// A request handler that returns the request's bytes in reverse order.
 #[derive(Default)]
 pub(super) struct Responder {
     calls: AtomicU64,
@@ -76,7 +76,7 @@ pub(super) fn check(
     let outcome = cluster.request(address, HANG.into(), Duration::from_millis(100));
     responder.release();
     let Err(error) = outcome else {
-        return Err(broken(TIMES_OUT, "it waited for a late response"));
+        return Err(broken(TIMES_OUT, "the call waited for a late response"));
     };
     check_error_kind(error.kind(), responder.take_calls())
 }

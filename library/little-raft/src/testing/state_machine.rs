@@ -1,4 +1,4 @@
-//! The conformance check of a state machine.
+//! The conformance check for a state machine.
 
 use std::fmt::Debug;
 use std::time::{Duration, UNIX_EPOCH};
@@ -97,7 +97,7 @@ impl Step {
         let mut context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
         context.version = version;
         let command = (M::COMMAND_ENCODING.encode)(command)
-            .map_err(|error| broken(COMMANDS, format!("command {number} fails: {error}")))?;
+            .map_err(|error| broken(COMMANDS, format!("command {number} failed: {error}")))?;
         Ok(Self {
             number,
             command,
@@ -120,7 +120,7 @@ impl Step {
         Ok(response)
     }
 
-    /// Moves on to the next index and to `time`, and returns the context for a timer there.
+    /// Advances to the next index and to `time`, and returns the context for firing a timer.
     pub(super) fn advance_to(&mut self, time: std::time::SystemTime) -> &Context {
         self.context.index += 1;
         self.context.time = self.context.time.max(time);
@@ -128,7 +128,7 @@ impl Step {
     }
 
     pub(super) fn failed(&self, promise: &'static str, error: std::io::Error) -> Broken {
-        broken(promise, format!("command {} fails: {error}", self.number))
+        broken(promise, format!("command {} failed: {error}", self.number))
     }
 
     pub(super) fn compare<T: PartialEq + Debug>(
@@ -159,7 +159,7 @@ pub(super) fn snapshot<M: RawStateMachine>(
     promise: &'static str,
 ) -> Result<M::Snapshot, Broken> {
     let snapshot = machine.snapshot();
-    snapshot.map_err(|error| broken(promise, format!("taking a snapshot fails: {error}")))
+    snapshot.map_err(|error| broken(promise, format!("taking a snapshot failed: {error}")))
 }
 
 pub(super) fn restore<M: RawStateMachine>(
@@ -169,8 +169,8 @@ pub(super) fn restore<M: RawStateMachine>(
 ) -> Result<M, Broken> {
     let mut bytes = Vec::new();
     let written = snapshot.write_to(&mut bytes);
-    written.map_err(|error| broken(promise, format!("writing a snapshot fails: {error}")))?;
+    written.map_err(|error| broken(promise, format!("writing a snapshot failed: {error}")))?;
     let read = machine.restore(&mut &bytes[..]);
-    read.map_err(|error| broken(promise, format!("restoring a snapshot fails: {error}")))?;
+    read.map_err(|error| broken(promise, format!("restoring a snapshot failed: {error}")))?;
     Ok(machine)
 }

@@ -1,4 +1,4 @@
-//! Checks a storage.
+//! The conformance check for a storage.
 
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
@@ -12,21 +12,24 @@ use super::{Broken, broken, ensure};
 use little_raft_engine::error::StorageError;
 use little_raft_engine::storage::{Identity, Opened, SnapshotFiles, Storage};
 
-const OPENS: &str = "a storage opens with nothing in it, and again with what it has";
-const BELONGS: &str = "a storage keeps its identity, and opens for no other replica or cluster";
-const COUNTS: &str = "`Identity::boot` rises durably with each start";
-const DURABLE: &str = "what `append` has returned for is there after the next start";
+const OPENS: &str = "a storage opens empty the first time, and with its data afterward";
+const BELONGS: &str = "a storage keeps its identity, and rejects other replicas and clusters";
+const COUNTS: &str = "`Identity::boot` increases durably with each start";
+const DURABLE: &str = "writes survive a restart once `append` has returned";
 const ORDER: &str =
-    "writes are done in order, and new entries replace all from the first one's index on";
-const READS: &str = "`entries` gives the entries from `first` on: all that fit, and at least one";
-const BASE: &str = "the log begins after its base, and keeps what follows if it had that entry";
-const WHOLE: &str = "a snapshot is visible once it is finished, and whole";
-const KEEPS: &str = "of snapshots, only the newest is needed and the one before it; `remove_to` removes those up to an index";
+    "writes are applied in order, and new entries replace the log from their first index";
+const READS: &str = "`entries` returns as many entries from `first` as fit, and at least one";
+const BASE: &str = "the log starts after its base, and keeps later entries if it contained the base entry";
+const WHOLE: &str = "a snapshot is visible only once it is finished, and is intact";
+const KEEPS: &str = "only the two newest snapshots are kept, and `remove_to` removes those up to an index";
 
-/// Checks a storage: what it remembers, and what it refuses. `open` gives a storage at the same place each time; at first, there is
-/// nothing in it. The one before is dropped then.
+/// Checks that a storage persists its data and rejects other identities.
 ///
-/// This can't check that `append` flushes: no test can, without cutting the power.
+/// Each call to `open` must return a storage at the same location, which is initially empty. The
+/// previous storage is dropped before the next call.
+///
+/// This check cannot verify that `append` syncs to disk, because that would require a power
+/// failure.
 ///
 /// ```
 /// use little_raft::storage::MemoryStorage;
@@ -36,7 +39,7 @@ const KEEPS: &str = "of snapshots, only the newest is needed and the one before 
 /// ```
 ///
 /// # Errors
-/// The first promise that it breaks.
+/// Returns the first violated requirement.
 pub fn storage<S: Storage>(mut open: impl FnMut() -> S) -> Result<(), Broken> {
     let mut at = Place {
         open: Box::new(move || Box::new(open())),
@@ -45,7 +48,7 @@ pub fn storage<S: Storage>(mut open: impl FnMut() -> S) -> Result<(), Broken> {
     };
     let (storage, opened) = at.start()?;
     let is_empty = opened.restored.tail.is_empty() && opened.snapshots.is_empty();
-    ensure(is_empty, OPENS, || "there was something in it".into())?;
+    ensure(is_empty, OPENS, || "the new storage was not empty".into())?;
     drop(storage);
     at.refuses()?;
     at.remembers()?;
@@ -90,7 +93,7 @@ fn base(index: u64, term: u64) -> Base {
 }
 
 impl Place<'_> {
-    /// Opens it as the same replica. The new directory id must not count.
+    /// Opens the storage as the same replica, but with a new directory id, which it must ignore.
     fn start(&mut self) -> Result<(Box<dyn Storage>, Opened), Broken> {
         let mut storage = (self.open)();
         let bootstrap = Identity {
@@ -100,10 +103,10 @@ impl Place<'_> {
         let opened = storage.open(&bootstrap).map_err(|error| broken(OPENS, error))?;
         let identity = &opened.identity;
         let is_ours = (identity.cluster, identity.replica, identity.directory_id);
-        let found = || format!("it is {identity:?}");
+        let found = || format!("the identity is {identity:?}");
         ensure(is_ours == (7, ReplicaId(1), 9), BELONGS, found)?;
         let (before, boot) = (self.boot, identity.boot);
-        let found = || format!("it was {before} before, and is {boot}");
+        let found = || format!("the value was {before} and is now {boot}");
         ensure(boot > before, COUNTS, found)?;
         self.boot = boot;
         Ok((storage, opened))
@@ -122,7 +125,7 @@ impl Place<'_> {
         ];
         for other in others {
             let mut storage = (self.open)();
-            let found = || format!("it opened for {other:?}");
+            let found = || format!("the storage opened for {other:?}");
             ensure(storage.open(&other).is_err(), BELONGS, found)?;
         }
         self.start().map(drop)
@@ -151,9 +154,9 @@ impl Place<'_> {
         expect(&*storage, 1, &[1; 5], READS)?;
         let reader = storage.reader();
         let few = reader.entries(2, 5, 0).map_err(|error| broken(READS, error))?;
-        let found = || format!("without room it gave {} entries", few.len());
+        let found = || format!("a limit of 0 bytes returned {} entries", few.len());
         ensure(few == [entry(2, 1)], READS, found)?;
-        // Both replace something, and the second one also the end of the first.
+        // Both writes replace entries, and the second also replaces the end of the first.
         let second = self.write(2, None, vec![entry(4, 2), entry(5, 2), entry(6, 2)]);
         let third = self.write(3, None, vec![entry(5, 3)]);
         append(&mut *storage, &[second, third])?;
@@ -177,15 +180,15 @@ impl Place<'_> {
         expect(&*storage, 4, &[2, 3], BASE)?;
         let gone = storage.reader().entries(3, 5, usize::MAX);
         let is_known = matches!(gone, Err(StorageError::Compacted(_)));
-        let found = || format!("reading before it gave {gone:?}, and not `Compacted`");
+        let found = || format!("reading a compacted entry returned {gone:?} instead of `Compacted`");
         ensure(is_known, BASE, found)?;
-        // It never had this entry, so nothing stays.
+        // The log never contained this base entry, so all entries are discarded.
         let other = self.write(4, Some(base(9, 4)), vec![entry(10, 4)]);
         append(&mut *storage, &[other])?;
         drop(storage);
         let (storage, opened) = self.start()?;
         let begins = opened.restored.base.position;
-        let found = || format!("after a start, the base is {begins}");
+        let found = || format!("after a restart, the base is {begins}");
         ensure(begins == Position::new(9, 4), DURABLE, found)?;
         expect(&*storage, 10, &[4], DURABLE)
     }
@@ -195,7 +198,7 @@ impl Place<'_> {
         let files = storage.snapshots();
         let open = |index| files.open(Position::new(index, 1));
         save(&files, 11, false)?;
-        let found = || "one that was given up can be opened".into();
+        let found = || "an unfinished snapshot can be opened".into();
         ensure(open(11).is_err(), WHOLE, found)?;
         for index in 12..=14 {
             save(&files, index, true)?;
@@ -206,7 +209,7 @@ impl Place<'_> {
                 read.map_err(|error| error.to_string())
             });
             read.map_err(|error| broken(WHOLE, error))?;
-            let found = || format!("that at {index} has other content");
+            let found = || format!("the snapshot at {index} has the wrong content");
             ensure(content == text(index), WHOLE, found)?;
         }
         let kept = |opened: &Opened| -> Vec<u64> {
@@ -215,14 +218,14 @@ impl Place<'_> {
         };
         drop((files, storage));
         let (storage, opened) = self.start()?;
-        let found = || format!("of 12, 13 and 14 it has {:?}", kept(&opened));
+        let found = || format!("after saving 12, 13 and 14, the snapshots are {:?}", kept(&opened));
         let is_right = [&[14][..], &[13, 14]].contains(&&kept(&opened)[..]);
         ensure(is_right, KEEPS, found)?;
         let removed = storage.snapshots().remove_to(13);
         removed.map_err(|error| broken(KEEPS, error))?;
         drop(storage);
         let (_, opened) = self.start()?;
-        let found = || format!("without those up to 13 it has {:?}", kept(&opened));
+        let found = || format!("after `remove_to(13)`, the snapshots are {:?}", kept(&opened));
         ensure(kept(&opened) == [14], KEEPS, found)
     }
 }
@@ -232,7 +235,7 @@ fn append(storage: &mut dyn Storage, writes: &[Write]) -> Result<(), Broken> {
     appended.map(drop).map_err(|error| broken(DURABLE, error))
 }
 
-/// Checks that the log has entries of these terms from `first` on, and no more.
+/// Checks that the log contains exactly the entries with these terms, starting at `first`.
 fn expect(
     storage: &dyn Storage,
     first: u64,
@@ -251,11 +254,11 @@ fn expect(
             .iter()
             .map(|entry| entry.position.to_string())
             .collect();
-        format!("from {first} to {last} it has {positions:?}, or their content is another")
+        format!("entries {first} to {last} are {positions:?}, with wrong positions or contents")
     };
     ensure(read.iter().eq(&entries.collect::<Vec<_>>()), promise, found)?;
     let beyond = reader.entries(last + 1, last + 1, usize::MAX);
-    let found = || format!("there is an entry {} behind the last one", last + 1);
+    let found = || format!("unexpected entry {} after the end of the log", last + 1);
     ensure(beyond.unwrap_or_default().is_empty(), promise, found)
 }
 

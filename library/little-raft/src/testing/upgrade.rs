@@ -1,4 +1,4 @@
-//! The compatibility check of two versions of a state machine.
+//! The compatibility check for two versions of a state machine.
 
 use std::fmt::Debug;
 
@@ -13,7 +13,8 @@ const SAME_EFFECT: &str = "both versions behave identically until the cluster ve
                            command that uses a new field has a higher `min_version`, and other \
                            changes depend on `Context::version`";
 const DECLARED: &str = "no command has a `min_version` above the new `VERSION`";
-/// How many pending timers are fired after the last command. A timer may set itself again.
+/// The maximum number of timers fired after the last command, because a timer may reschedule
+/// itself.
 const TIMERS_MAX: usize = 1_000;
 const SNAPSHOTS: &str =
     "each version restores the other's snapshots until the cluster version rises";
@@ -22,13 +23,13 @@ const COMPARABLE: &str = "at least one command is accepted at the old version";
 /// Checks that two versions of a state machine can run in the same cluster during a rolling
 /// upgrade. `old` and `new` return their initial states.
 ///
-/// Both apply every command that the cluster would accept at the old version, according to the new
-/// version's `min_version`. After each one, their responses, digests and timers must be equal, and
-/// each must restore the other's snapshot to its own state. Commands are one second apart, and the
-/// timers that are pending after the last one are fired too.
+/// Both versions apply every command that the cluster would accept at the old version, according to
+/// the new version's `min_version`. After each command, their responses, digests and timers must be
+/// equal, and restoring the other version's snapshot must yield the same state. Commands are one
+/// second apart, and timers that are pending after the last command are fired too.
 ///
-/// Include commands that use every new variant and field. The check then catches a change that
-/// lacks a new version, such as a field that the old version would silently ignore:
+/// Include commands that use every new variant and field. The check then detects a change that
+/// lacks a version bump, such as a field that the old version would silently ignore:
 ///
 /// ```
 /// use little_raft::{Context, StateMachine, testing};

@@ -1,4 +1,4 @@
-//! A state machine with durable storage of its own.
+//! A durable state machine for tests.
 
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ pub struct Disk(Arc<Mutex<(u64, Position, LibraryState)>>);
 
 impl Disk {
     pub fn at(&self) -> (u64, Position, LibraryState) {
-        self.0.lock().expect("no panic").clone()
+        self.0.lock().expect("lock should not be poisoned").clone()
     }
 }
 
@@ -26,7 +26,7 @@ pub struct Counter {
     pub applied_here: u64,
     /// The number of padding bytes in its snapshots.
     pub padding: usize,
-    /// The replicas for which it has made a snapshot.
+    /// The replicas for which a snapshot was created.
     pub recipients: Mutex<Vec<ReplicaId>>,
     pub stager: Option<Arc<dyn Stager>>,
 }
@@ -71,7 +71,7 @@ impl RawStateMachine for Counter {
 
 impl DurableStateMachine for Counter {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        *self.disk.0.lock().expect("no panic") = (self.count, upto, library.clone());
+        *self.disk.0.lock().expect("lock should not be poisoned") = (self.count, upto, library.clone());
         Ok(())
     }
 
@@ -85,7 +85,7 @@ impl DurableStateMachine for Counter {
     }
 
     fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Vec<u8>> {
-        self.recipients.lock().expect("no panic").push(recipient);
+        self.recipients.lock().expect("lock should not be poisoned").push(recipient);
         self.snapshot()
     }
 }

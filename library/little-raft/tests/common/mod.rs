@@ -1,4 +1,5 @@
-//! Helpers that the library's tests share: a state machine that stores every command, and a group in memory.
+//! Shared test helpers, including a state machine that stores every command and an in-memory
+//! cluster.
 #![allow(dead_code, missing_docs)]
 
 pub mod durable;
@@ -23,10 +24,10 @@ use little_raft::status::State;
 use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Context, Replica};
 
-/// The time limit for every expected event.
+/// The timeout for every expected event.
 pub const BOUND: Duration = Duration::from_secs(20);
 
-/// Returns short timeouts, so that the tests are quick.
+/// Returns short timeouts, which keep the tests fast.
 pub fn timing() -> Timing {
     Timing {
         heartbeat: Duration::from_millis(20),
@@ -34,14 +35,16 @@ pub fn timing() -> Timing {
     }
 }
 
-/// A state machine that stores every command and responds with their number. The command `slow` takes the time `slow`,
-/// `stuck` hangs until the test ends that, and `panic` panics until `mended` is set.
+/// A state machine that stores every command and responds with the total count.
+///
+/// The command `slow` sleeps for `slow`, `stuck` blocks while `stuck` is set, and `panic` panics
+/// unless `mended` is set.
 #[derive(Default)]
 pub struct Journal {
     pub commands: Vec<String>,
     pub slow: Duration,
     pub stuck: Arc<AtomicBool>,
-    /// Whether a command `stuck` hangs now.
+    /// Whether a `stuck` command has started.
     pub is_stuck: Arc<AtomicBool>,
     pub restored: u64,
     /// The number of snapshots taken.
@@ -65,7 +68,7 @@ impl RawStateMachine for Journal {
         let command = String::from_utf8_lossy(&command).into_owned();
         match command.as_str() {
             "slow" => thread::sleep(self.slow),
-            "panic" if !self.mended => panic!("told to"),
+            "panic" if !self.mended => panic!("injected panic"),
             "stuck" => {
                 self.is_stuck.store(true, Ordering::SeqCst);
                 while self.stuck.load(Ordering::SeqCst) {
@@ -98,10 +101,10 @@ impl RawStateMachine for Journal {
     }
 }
 
-/// Returns a factory for a state machine that a test has prepared, and that needs no repair.
+/// Returns a single-use factory for a prepared state machine.
 pub fn prepared<M: Send>(machine: M) -> impl FnMut() -> M + Send {
     let mut machine = Some(machine);
-    move || machine.take().expect("the test expects no repair")
+    move || machine.take().expect("factory should be called only once")
 }
 
 /// Waits until `condition` returns a value. Panics after `BOUND`.
@@ -111,13 +114,13 @@ pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = condition() {
             return found;
         }
-        assert!(begun.elapsed() < BOUND, "not in time: {what}");
+        assert!(begun.elapsed() < BOUND, "timed out waiting for: {what}");
         thread::sleep(Duration::from_millis(2));
     }
 }
 
-/// A time limit for the whole test. If the test still runs after that, for example in a `stop` that never returns, the
-/// process reports it and exits.
+/// A watchdog for the whole test. If the test hangs, for example in a `stop` that never returns, it
+/// prints a message and exits the process.
 pub struct Bound(Option<Sender<()>>);
 
 impl Bound {
@@ -130,7 +133,7 @@ impl Bound {
                 // `eprintln!` would be captured by the test harness.
                 let _ = writeln!(
                     io::stderr(),
-                    "it hangs: {test} has not ended after {LIMIT:?}"
+                    "{test} is still running after {LIMIT:?}"
                 );
                 std::process::exit(101);
             }
@@ -139,7 +142,7 @@ impl Bound {
     }
 }
 
-/// A group in memory whose replicas can be stopped and restarted.
+/// An in-memory cluster whose replicas can be stopped and restarted.
 pub struct Group {
     pub hub: MemoryCluster,
     pub storages: Vec<MemoryStorage>,
@@ -182,7 +185,7 @@ impl Group {
     ) {
         let replica = adjust(self.builder(id))
             .start(prepared(machine))
-            .expect("it starts");
+            .expect("replica should start");
         self.replicas[id as usize - 1] = Some(replica);
     }
 
@@ -195,7 +198,7 @@ impl Group {
     }
 
     pub fn at(&self, id: u64) -> &Replica<Journal> {
-        self.replicas[id as usize - 1].as_ref().expect("it runs")
+        self.replicas[id as usize - 1].as_ref().expect("replica should be running")
     }
 
     pub fn running(&self) -> impl Iterator<Item = &Replica<Journal>> {
@@ -234,7 +237,7 @@ impl Group {
 pub fn outcome<T, E>(pending: little_raft::Pending<T, E>) -> Result<T, E> {
     match pending.wait_timeout(BOUND) {
         Ok(outcome) => outcome,
-        Err(_) => panic!("a pending did not end in time"),
+        Err(_) => panic!("timed out waiting for an operation"),
     }
 }
 
@@ -265,13 +268,13 @@ impl Dir {
 impl Drop for Dir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
-        // A replica that had the whole directory has left its mark beside it.
+        // Also remove the member file, which a replica creates next to its data directory.
         let _ = std::fs::remove_file(self.0.with_extension("member"));
     }
 }
 
-/// Returns members with ports that were free just now. The ports are below the range for outgoing connections, since
-/// one of these could take the port while its replica is down.
+/// Returns members with currently unused ports. The ports are below the ephemeral range, because an
+/// outgoing connection could otherwise take a port while its replica is down.
 pub fn members(count: u64) -> Vec<(u64, String)> {
     static SEARCHES: AtomicU32 = AtomicU32::new(0);
     let begin = std::process::id().wrapping_mul(37);
@@ -281,6 +284,6 @@ pub fn members(count: u64) -> Vec<(u64, String)> {
     });
     let free = addresses.filter(|address| TcpListener::bind(address).is_ok());
     let members: Vec<(u64, String)> = (1..=count).zip(free).collect();
-    assert_eq!(members.len() as u64, count, "loopback has free ports");
+    assert_eq!(members.len() as u64, count, "not enough free loopback ports");
     members
 }

@@ -1,4 +1,4 @@
-//! A proxy that can break its connections and counts the forwarded bytes.
+//! A TCP proxy that counts forwarded bytes and can break its connections.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// Listens at one address and forwards connections to another.
+/// A proxy that listens on one address and forwards connections to another.
 pub struct Proxy {
     address: String,
     shared: Arc<Shared>,
@@ -22,7 +22,7 @@ struct Shared {
 
 impl Proxy {
     pub fn new(address: &str, target: &str) -> Self {
-        let listener = TcpListener::bind(address).expect("the port is free");
+        let listener = TcpListener::bind(address).expect("port should be free");
         let shared = Arc::new(Shared {
             target: target.to_owned(),
             passed: AtomicU64::new(0),
@@ -50,7 +50,7 @@ impl Proxy {
         self.shared.passed.load(Ordering::SeqCst)
     }
 
-    /// Breaks all connections, also new ones.
+    /// Breaks all current and future connections.
     pub fn cut(&self) {
         self.shared.is_cut.store(true, Ordering::SeqCst);
         self.shared.break_all();
@@ -76,9 +76,10 @@ impl Shared {
         };
         let ways =
             [(&near, &far), (&far, &near)].map(|(from, to)| (from.try_clone(), to.try_clone()));
-        let mut open = self.open.lock().expect("no panic");
+        let mut open = self.open.lock().expect("lock should not be poisoned");
         open.extend([near, far]);
-        // The lock is held here, so a cut either happened before or breaks the connections in the list.
+        // The lock is held, so a concurrent `cut` is either seen here or breaks the listed
+        // connections.
         if self.is_cut.load(Ordering::SeqCst) {
             drop(open);
             return self.break_all();
@@ -106,7 +107,7 @@ impl Shared {
     }
 
     fn break_all(&self) {
-        for connection in self.open.lock().expect("no panic").drain(..) {
+        for connection in self.open.lock().expect("lock should not be poisoned").drain(..) {
             let _it_may_be_broken = connection.shutdown(Shutdown::Both);
         }
     }

@@ -1,4 +1,4 @@
-//! Two replicas and a slow third one, which catches up over TCP through a proxy.
+//! Two replicas and a lagging third one, which catches up over TCP through a proxy.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -13,7 +13,7 @@ use little_raft::{Builder, Replica};
 use super::proxy::Proxy;
 use super::{Bound, Dir, Journal, members, outcome, timing, until};
 
-/// The replica that falls behind.
+/// The id of the lagging replica.
 pub const STRAGGLER: u64 = 3;
 /// The approximate size of a snapshot.
 pub const STATE_BYTES: u64 = 4 << 20;
@@ -32,7 +32,7 @@ pub struct Group {
 impl Group {
     pub fn new(name: &str) -> Self {
         let mut addresses = members(4);
-        let (_, straggler_listens) = addresses.pop().expect("there are four");
+        let (_, straggler_listens) = addresses.pop().expect("member list should not be empty");
         let (_, proxied) = &addresses[STRAGGLER as usize - 1];
         Self {
             dir: Dir::new(name),
@@ -58,7 +58,8 @@ impl Group {
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing())
             .options(|options| (options.snapshot_entries, options.retained_entries) = (20, Some(20)))
-            // A new leader first assumes that the slow replica is reachable, and would keep the log for it.
+            // Otherwise, a new leader would assume that the lagging replica is reachable and retain
+            // the log for it.
             .held_log_max(0)
             .options(|options| options.snapshot_rate = Some(2 * STATE_BYTES))
             .adjust(|config| {
@@ -73,16 +74,16 @@ impl Group {
         };
         adjust(builder)
             .start_any(super::prepared(machine))
-            .expect("it starts")
+            .expect("replica should start")
     }
 
-    /// Waits until the newest snapshot is saved. Until then the replica takes no other one, and the positions of its
-    /// snapshots would differ from those of the other replica.
+    /// Waits until the newest snapshot is saved. A replica takes no other snapshot until then, so
+    /// the two replicas would otherwise take theirs at different positions.
     fn await_saved(&self, replica: &Replica<Journal>, saved: &mut BTreeSet<OsString>) {
         let taken = outcome(replica.read(|journal| journal.taken.load(Ordering::SeqCst)));
-        let taken = taken.expect("it is read");
+        let taken = taken.expect("read should succeed");
         let dir = self.dir.0.join(replica.id().to_string());
-        until("what was taken is saved", || {
+        until("all snapshots are saved", || {
             let files = fs::read_dir(dir.join("snapshots")).into_iter().flatten();
             let names = files.flatten().map(|file| file.file_name());
             saved.extend(names.filter(|name| name.to_string_lossy().ends_with(".snapshot")));
@@ -90,9 +91,9 @@ impl Group {
         });
     }
 
-    /// Breaks the connections of the slow replica once it has received about half of a snapshot.
+    /// Breaks the lagging replica's connections once it has received about half of a snapshot.
     pub fn cut_in_the_middle(&self) {
-        until("half of it has come", || {
+        until("half of the snapshot is transferred", || {
             (self.proxy.passed() > STATE_BYTES / 2).then_some(())
         });
         self.proxy.cut();
@@ -100,9 +101,9 @@ impl Group {
 
     pub fn assert_little_came_twice(&self) {
         let passed = self.proxy.passed();
-        assert!(passed > STATE_BYTES, "{passed} bytes are not all");
+        assert!(passed > STATE_BYTES, "only {passed} bytes were transferred");
         let most = STATE_BYTES + STATE_BYTES / 4;
-        assert!(passed < most, "{passed} bytes for {STATE_BYTES}");
+        assert!(passed < most, "{passed} bytes were transferred for a snapshot of {STATE_BYTES}");
     }
 }
 
@@ -113,8 +114,8 @@ pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
     })
 }
 
-/// Returns two replicas that applied the commands one at a time, so that their snapshots have the same positions. Their
-/// logs start after the first commands.
+/// Returns two replicas that have applied the commands one at a time, so that their snapshots have
+/// the same positions. Their logs are compacted.
 pub fn filled(group: &Group) -> [Replica<Journal>; 2] {
     fill(group, [1, 2].map(|id| group.start(id, Journal::default())))
 }
@@ -131,7 +132,7 @@ pub fn fill(group: &Group, pair: [Replica<Journal>; 2]) -> [Replica<Journal>; 2]
             group.await_saved(replica, saved);
         }
     }
-    // The log is compacted once the second snapshot is saved, and the third is not taken before that.
+    // The log is compacted once the second snapshot is saved, which precedes the third.
     assert!(saved.iter().all(|saved| saved.len() >= 3), "{saved:?}");
     pair
 }
@@ -139,7 +140,7 @@ pub fn fill(group: &Group, pair: [Replica<Journal>; 2]) -> [Replica<Journal>; 2]
 pub fn assert_caught_up(straggler: &Replica<Journal>, expected: &Replica<Journal>) {
     let all = |journal: &Journal| (journal.commands.clone(), journal.restored > 0);
     let expected = outcome(expected.read(|journal| journal.commands.clone()));
-    let (commands, is_restored) = outcome(straggler.read(all)).expect("it is read");
-    assert!(Ok(commands) == expected, "it has what the others have");
-    assert!(is_restored, "it came by a snapshot");
+    let (commands, is_restored) = outcome(straggler.read(all)).expect("read should succeed");
+    assert!(Ok(commands) == expected, "the replicas have different commands");
+    assert!(is_restored, "the replica did not restore a snapshot");
 }

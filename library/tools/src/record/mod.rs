@@ -1,7 +1,9 @@
-//! The record of a replica: all that it was told in its last hours.
+//! Replay of the flight recorder, which holds the last few hours of a replica's inputs.
 //!
-//! A replica with the built-in storage keeps a record in the folder `record` of its data directory: all that its algorithm was told, commands
-//! by their length only. The algorithm is deterministic. So [`timeline`] runs it again, and finds why each election began:
+//! A replica with the built-in storage records every input to its Raft core in the `record`
+//! subdirectory of its data directory. Only the length of each command is recorded, not its
+//! content. Because the core is deterministic, [`timeline`] can replay the inputs and show the
+//! cause of each election:
 //!
 //! ```no_run
 //! use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The record of one replica, played step by step, so that those of several replicas can be played side by side.
+//! Step-by-step replay of one replica's recording, so that several recordings can be interleaved.
 
 use std::mem;
 use std::path::{Path, PathBuf};
@@ -12,25 +12,26 @@ use super::timeline::PlayError;
 use little_raft::internals::read_record;
 use little_raft_engine::Frame;
 
-/// The record of a replica.
+/// The flight recording of one replica.
 ///
-/// All times that it gives are by the wall clock of the replica's machine. The record itself has the group's time, which each message of
-/// the leader sets back by the time that it travelled. So messages would seem to arrive when they are sent.
+/// All returned times are on the wall clock of the replica's host. The recording itself uses
+/// cluster time, which every message from the leader sets back by its transit time, so that
+/// messages would appear to arrive instantly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// Its data directory. Errors name it.
+    /// The data directory, for error messages.
     dir: PathBuf,
     pub(super) parts: Vec<Part>,
 }
 
-/// A part of a record.
+/// A chunk of a recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Whether a piece begins here.
+    /// Whether this is the first chunk of a recording file.
     pub begins_piece: bool,
-    /// The bytes.
+    /// The encoded frames.
     pub bytes: Bytes,
-    /// The time by which the wall clock was ahead of the monotonic one, in nanoseconds.
+    /// The offset of the wall clock from the monotonic clock, in nanoseconds.
     pub ahead: i64,
 }
 
@@ -44,7 +45,7 @@ impl Part {
 }
 
 impl Record {
-    /// A record that is in no directory. Errors name it so.
+    /// Creates an empty in-memory recording. `name` identifies it in error messages.
     pub fn new(name: &str) -> Self {
         Self {
             dir: name.into(),
@@ -57,10 +58,11 @@ impl Record {
         self.parts.push(part);
     }
 
-    /// Reads the record in a replica's data directory. The replica may run.
+    /// Reads the recording in a replica's data directory. The replica may be running.
     ///
     /// # Errors
-    /// If there is none, or another version of this program has written it.
+    ///
+    /// Fails if there is no recording, or if it was written by a different version.
     pub fn read(dir: &Path) -> Result<Self, PlayError> {
         let pieces = read_record(&RealDisk, dir).map_err(|error| PlayError::Unreadable {
             dir: dir.into(),
@@ -83,10 +85,11 @@ impl Record {
         Ok(record)
     }
 
-    /// Plays all of it. `see` is called for each step.
+    /// Replays the whole recording, calling `see` for each step.
     ///
     /// # Errors
-    /// If the algorithm does something else than then.
+    ///
+    /// Fails if the replay diverges from the recording.
     pub fn play(&self, see: &mut dyn FnMut(Now, Step<'_>)) -> Result<(), PlayError> {
         let mut player = Player::default();
         for part in &self.parts {
@@ -98,7 +101,8 @@ impl Record {
     }
 }
 
-/// Finds how far the wall clock was ahead during a part. Between the leader's messages, the group's time comes back to it.
+/// Returns the wall clock's offset from the monotonic clock during a chunk. This is the largest
+/// offset of cluster time, which returns to the wall clock between messages from the leader.
 fn ahead(mut part: Bytes, last: &mut Now) -> i64 {
     let mut most = i64::MIN;
     while let Some((now, _)) = Frame::take(&mut part, *last) {
@@ -113,10 +117,10 @@ fn differs(dir: &Path, error: Differs) -> PlayError {
     PlayError::Differs { dir, error }
 }
 
-/// Plays a record step by step.
+/// A step-by-step replay of a recording.
 pub struct Playback {
     dir: PathBuf,
-    /// The part that is played, and those after it, the last one first.
+    /// The current chunk, and the remaining chunks in reverse order.
     part: Part,
     parts: Vec<Part>,
     next: Option<(Now, Frame)>,
@@ -124,7 +128,7 @@ pub struct Playback {
 }
 
 impl Playback {
-    /// Stands before the first step.
+    /// Creates a replay that is positioned before the first step.
     pub fn new(record: &Record) -> Self {
         let mut playback = Self {
             dir: record.dir.clone(),
@@ -141,21 +145,22 @@ impl Playback {
         playback
     }
 
-    /// Returns the next step and its time. There is none at the end.
+    /// Returns the next step and its time, or `None` at the end.
     pub fn next(&self) -> Option<(Now, &Frame)> {
         let (now, frame) = self.next.as_ref()?;
         Some((self.part.time(*now), frame))
     }
 
-    /// Returns the algorithm as it is after the last step.
+    /// Returns the state of the Raft core after the last step.
     pub fn raft(&self) -> Option<&Raft> {
         self.player.raft()
     }
 
-    /// Plays the next step. Returns what the algorithm did, if the step is about that.
+    /// Replays the next step, and returns the core's outputs if the step produces any.
     ///
     /// # Errors
-    /// If the algorithm does something else than then.
+    ///
+    /// Fails if the replay diverges from the recording.
     pub fn step(&mut self) -> Result<Option<Outputs>, PlayError> {
         let Some((now, frame)) = mem::take(&mut self.next) else {
             return Ok(None);

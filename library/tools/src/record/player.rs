@@ -1,4 +1,4 @@
-//! Does again what a replica has done.
+//! Replays recorded inputs against the Raft core.
 
 use bytes::{Bytes, BytesMut};
 pub use little_raft_core::message::{Body, VoteKind};
@@ -8,25 +8,26 @@ use thiserror::Error;
 pub use little_raft_engine::Frame;
 use little_raft_engine::sum;
 
-/// The algorithm did something else now than it did then.
+/// The error returned when a replay produces different outputs than were recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
-    "the replica did something else then; another version of this program has written the record, or it is damaged"
+    "the replay diverged from the recording, which is corrupt or was written by a different \
+     version"
 )]
 pub struct Differs;
 
-/// A step in a replica's life.
+/// One step of a replay.
 #[derive(Debug)]
 pub enum Step<'a> {
-    /// The record begins, or goes on after a gap, with this state.
+    /// The state at which the recording starts, or resumes after a gap.
     Begins(&'a Raft),
-    /// The algorithm was told this.
+    /// An input to the Raft core.
     Told(&'a Input),
-    /// The algorithm did this.
+    /// The outputs of the Raft core.
     Did(&'a Outputs),
 }
 
-/// Gives the algorithm what it was told, and checks that it does what it did.
+/// Feeds recorded inputs to the Raft core, and verifies that its outputs match the recording.
 #[derive(Debug, Default)]
 pub struct Player {
     raft: Option<Box<Raft>>,
@@ -35,10 +36,11 @@ pub struct Player {
 }
 
 impl Player {
-    /// Plays the next part of a record. `see` is called for each step.
+    /// Replays the next chunk of a recording, calling `see` for each step.
     ///
     /// # Errors
-    /// If the algorithm does something else than then.
+    ///
+    /// Fails if the replay diverges from the recording.
     pub fn play(
         &mut self,
         mut part: Bytes,
@@ -62,10 +64,11 @@ impl Player {
         Ok(())
     }
 
-    /// Plays one frame. Returns what the algorithm did, if the frame is about that.
+    /// Replays one frame, and returns the core's outputs if the frame records outputs.
     ///
     /// # Errors
-    /// If the algorithm does something else than then.
+    ///
+    /// Fails if the replay diverges from the recording.
     pub fn step(&mut self, now: Now, frame: Frame) -> Result<Option<Outputs>, Differs> {
         match (frame, &mut self.raft) {
             (Frame::State(raft), playing) => *playing = Some(raft),
@@ -80,7 +83,7 @@ impl Player {
         Ok(None)
     }
 
-    /// Returns the algorithm as it is after the last step.
+    /// Returns the state of the Raft core after the last step.
     pub fn raft(&self) -> Option<&Raft> {
         self.raft.as_deref()
     }

@@ -1,6 +1,8 @@
-//! One file with the records of a simulated run. The simulator writes it, and `little-raft play` reads it.
+//! A file format for the recordings of a simulated run. The simulator writes it, and
+//! `little-raft play` reads it.
 //!
-//! The files in a data directory wouldn't do: they have only the replica's own clocks, and the simulator sets those wrong on purpose.
+//! The recordings in a data directory are not suitable, because they only have the replica's own
+//! clocks, which the simulator skews on purpose.
 
 use std::path::Path;
 use std::{fs, io};
@@ -11,16 +13,17 @@ use little_raft_core::Codec;
 use super::PlayError;
 use super::playback::{Part, Record};
 
-/// The file begins with this. A list of the records follows, each a list of its parts.
+/// The file header. It is followed by a list of recordings, each a list of chunks.
 const HEAD: &str = concat!("a run of littleraft-sim ", env!("CARGO_PKG_VERSION"), "\n");
 
 /// The fields of a [`Part`]. The codec has no signed numbers, so `ahead` is stored as its bits.
 type StoredPart = (bool, u64, Bytes);
 
-/// Writes the records of a run to a file.
+/// Writes the recordings of a run to a file.
 ///
 /// # Errors
-/// If the file can't be written.
+///
+/// Fails if the file cannot be written.
 pub fn write(path: &Path, records: &[Record]) -> io::Result<()> {
     let store = |part: &Part| (part.begins_piece, part.ahead as u64, part.bytes.clone());
     let stored: Vec<Vec<StoredPart>> = records
@@ -32,13 +35,15 @@ pub fn write(path: &Path, records: &[Record]) -> io::Result<()> {
     fs::write(path, file)
 }
 
-/// Reads the records of a run from a file.
+/// Reads the recordings of a run from a file.
 ///
 /// # Errors
-/// If the file can't be read, is cut short, or wasn't written by this version of the simulator.
+///
+/// Fails if the file cannot be read, is truncated, or was written by a different version of the
+/// simulator.
 pub fn read(path: &Path) -> Result<Vec<Record>, PlayError> {
     let records = fs::read(path).and_then(|file| {
-        let text = "it is no whole file of this version of the simulator";
+        let text = "the file is truncated, or was not written by this version of the simulator";
         let records = decode(file.into(), &path.to_string_lossy());
         records.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, text))
     });

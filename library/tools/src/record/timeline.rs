@@ -1,4 +1,4 @@
-//! From the records of several replicas to one list of what has happened.
+//! Merges the recordings of several replicas into one list of events.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,11 +12,11 @@ use super::playback::Record;
 use super::player::{Differs, Step};
 use little_raft_engine::event::Event;
 
-/// An event of a replica, with its time.
+/// A timestamped event of a replica.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TimedEvent {
-    /// The time by the wall clock of the replica's machine, in nanoseconds since 1970.
+    /// The wall-clock time on the replica's host, in nanoseconds since the Unix epoch.
     pub time: u64,
     /// The replica.
     pub replica: ReplicaId,
@@ -24,38 +24,40 @@ pub struct TimedEvent {
     pub event: Event,
 }
 
-/// Why a record can't be played.
+/// An error returned when a recording cannot be replayed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum PlayError {
-    /// There is no record that this program can read.
-    #[error("no record of a replica can be read in {}: {error}", dir.display())]
+    /// The recording is missing or unreadable.
+    #[error("cannot read a flight recording in {}: {error}", dir.display())]
     Unreadable {
         /// The data directory.
         dir: PathBuf,
-        /// The reason.
+        /// The underlying error.
         error: io::Error,
     },
-    /// The algorithm does something else now than it did then.
-    #[error("the record in {}: {error}", dir.display())]
+    /// The replay diverged from the recording.
+    #[error("cannot replay the flight recording in {}: {error}", dir.display())]
     Differs {
         /// The data directory.
         dir: PathBuf,
-        /// The reason.
+        /// The underlying error.
         error: Differs,
     },
 }
 
-/// Returns what has happened to the replicas with these data directories, in the order of time. The replicas may run.
+/// Returns the events of the replicas with these data directories, in chronological order. The
+/// replicas may be running.
 ///
 /// # Errors
-/// If one of them has no record, or another version of this program has written it.
+///
+/// Fails if a replica has no recording, or if the recording was written by a different version.
 pub fn timeline(data_dirs: &[PathBuf]) -> Result<Vec<TimedEvent>, PlayError> {
     let records = data_dirs.iter().map(|dir| Record::read(dir));
     timeline_of(&records.collect::<Result<Vec<_>, _>>()?)
 }
 
-/// As [`timeline`], from records that were read.
+/// Like [`timeline`], but for recordings that are already in memory.
 pub fn timeline_of(records: &[Record]) -> Result<Vec<TimedEvent>, PlayError> {
     let mut all = Vec::new();
     for record in records {
@@ -72,12 +74,12 @@ pub fn timeline_of(records: &[Record]) -> Result<Vec<TimedEvent>, PlayError> {
     Ok(all)
 }
 
-/// The events of one replica so far.
+/// Collects the events of one replica.
 struct Story {
     replica: ReplicaId,
-    /// A flush that takes longer is told, in nanoseconds.
+    /// The threshold above which a sync is reported, in nanoseconds.
     slow: u64,
-    /// When each write began that is not flushed.
+    /// The start time of each write that is not synced yet.
     writing: BTreeMap<u64, u64>,
     events: Vec<TimedEvent>,
 }

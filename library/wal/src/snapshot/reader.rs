@@ -1,4 +1,4 @@
-//! Reads and checks a snapshot's file.
+//! Reads and verifies snapshot files.
 
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -14,8 +14,8 @@ use crate::FORMAT_VERSION;
 use crate::disk::{Disk, DiskFile};
 use crate::error::Damage;
 
-/// A reader of a snapshot's content. It checks the content on the way: the read that reaches the end fails with
-/// [`io::ErrorKind::InvalidData`] if any byte differs from what was written.
+/// A reader that verifies a snapshot's content as it goes. If the content is corrupt, the read that
+/// reaches the end fails with [`io::ErrorKind::InvalidData`].
 pub struct SnapshotReader {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) path: PathBuf,
@@ -42,7 +42,7 @@ impl SnapshotReader {
         let mut header = [0; HEADER_BYTES];
         let filled = file.read_at(&mut header, 0).map_err(failed)?;
         if filled < HEADER_BYTES || &header[..8] != MAGIC {
-            return damaged(0, "it does not begin like a snapshot");
+            return damaged(0, "invalid magic number for a snapshot");
         }
         let mut header = &header[8..];
         let (version, length, checksum) = (
@@ -52,22 +52,23 @@ impl SnapshotReader {
         );
         let frame = (HEADER_BYTES + TRAILER_BYTES) as u64;
         if length as usize > BASE_BYTES_MAX || u64::from(length) + frame > bytes {
-            return damaged(0, "its header makes no sense");
+            return damaged(0, "invalid header length");
         }
         let mut label = vec![0; length as usize];
         let filled = file
             .read_at(&mut label, HEADER_BYTES as u64)
             .map_err(failed)?;
         if filled < label.len() || crc32c::crc32c(&label) != checksum {
-            return damaged(HEADER_BYTES as u64, "the header's checksum does not match");
+            return damaged(HEADER_BYTES as u64, "header checksum mismatch");
         }
-        // No checksum covers the version. But the directory's identity has the same one, and was read first.
+        // No checksum covers the version, but it must match that of the identity file, which was
+        // read first.
         if version != FORMAT_VERSION {
-            return damaged(8, "its format version is not that of its directory");
+            return damaged(8, "the format version differs from that of the data directory");
         }
         let mut label = Bytes::from(label);
         let (Ok(recorded), Ok(base)) = (u64::decode(&mut label), Base::from_bytes(label)) else {
-            return damaged(HEADER_BYTES as u64, "the header makes no sense");
+            return damaged(HEADER_BYTES as u64, "invalid header");
         };
         if recorded != directory_id {
             let (file, given) = (path.to_path_buf(), directory_id);
@@ -87,7 +88,7 @@ impl SnapshotReader {
         let content = HEADER_BYTES as u64 + u64::from(length);
         let fits = content.checked_add(content_length) == Some(place);
         if magic != END_MAGIC || trailer.get_u32_le() != sum || !fits {
-            return damaged(place, "it does not end like a snapshot");
+            return damaged(place, "invalid snapshot trailer");
         }
         Ok(Ok(Self {
             file,
@@ -102,7 +103,7 @@ impl SnapshotReader {
         }))
     }
 
-    /// Returns the base: the state that the snapshot covers.
+    /// Returns the snapshot metadata.
     pub fn base(&self) -> &Base {
         &self.base
     }
@@ -112,12 +113,13 @@ impl SnapshotReader {
         self.length
     }
 
-    /// Returns at most `bytes_max` bytes of the content from `offset` on. The last piece ends at
-    /// [`SnapshotReader::length`]. Pieces that are read in order are checked: the last one fails if any byte differs
-    /// from what was written.
+    /// Returns at most `bytes_max` bytes of content, starting at `offset`. The last chunk ends at
+    /// [`SnapshotReader::length`]. If chunks are read in order, reading the last one fails if the
+    /// content is corrupt.
     ///
     /// # Errors
-    /// Any error of the disk.
+    ///
+    /// Fails on an I/O error or a checksum mismatch.
     pub fn piece(&mut self, offset: u64, bytes_max: usize) -> io::Result<Bytes> {
         let left = self.length.saturating_sub(offset);
         let mut bytes = vec![0; (bytes_max as u64).min(left) as usize];
@@ -138,7 +140,7 @@ impl SnapshotReader {
         (self.offset, self.running_checksum, self.summed_to) = (0, 0, 0);
     }
 
-    /// Checks the whole content, then goes back to its beginning.
+    /// Verifies the whole content, and rewinds to its start.
     pub(super) fn check(&mut self) -> Result<Result<(), Damage>, SnapshotError> {
         let mut buffer = vec![0; BUFFER_BYTES];
         let checked = loop {
@@ -149,7 +151,7 @@ impl SnapshotReader {
                     break Err(Damage::new(
                         &self.path,
                         self.content,
-                        "its checksum does not match",
+                        "checksum mismatch",
                     ));
                 }
                 Err(error) => return Err(SnapshotError::io(&self.path, error)),
@@ -173,14 +175,14 @@ impl Read for SnapshotReader {
         self.offset += count as u64;
         let is_wrong = self.summed_to == self.length && self.running_checksum != self.checksum;
         if is_wrong || count < wanted {
-            let what = format!("snapshot {} is damaged", self.path.display());
+            let what = format!("snapshot {} is corrupt", self.path.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
         Ok(count)
     }
 }
 
-/// A seek ends the checking, unless it goes to the beginning.
+/// Seeking anywhere except to the start disables verification.
 impl Seek for SnapshotReader {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let at = match to {
@@ -190,7 +192,7 @@ impl Seek for SnapshotReader {
         };
         let at = at.filter(|at| *at <= self.length);
         let at = at.ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidInput, "it is outside of the snapshot")
+            io::Error::new(io::ErrorKind::InvalidInput, "seek position is outside the snapshot")
         })?;
         match at {
             0 => self.rewind(),

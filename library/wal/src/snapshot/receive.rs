@@ -1,5 +1,5 @@
-//! Snapshots that arrive in pieces. A partly received snapshot stays when its writer is dropped, and the next writer
-//! continues it.
+//! Resumable reception of snapshots. A partially received snapshot outlives its writer, so that the
+//! next writer can continue it.
 
 use std::io;
 
@@ -7,18 +7,19 @@ use little_raft_core::{Base, Position};
 
 use super::{BUFFER_BYTES, SnapshotError, SnapshotStore, SnapshotWriter};
 
-/// The file name ending of partly received snapshots.
+/// The file name suffix of partially received snapshots.
 const PART: &str = ".part";
 
 impl SnapshotStore {
-    /// Begins to receive a snapshot, or continues it. The pieces written earlier for the same base and `content` are
-    /// still there, even if the process or the machine was restarted since. Partly received snapshots of other contents
-    /// are removed.
+    /// Starts or resumes receiving a snapshot. Chunks written earlier for the same base and
+    /// `content` are kept, even across restarts. Other partially received snapshots are removed.
     ///
-    /// After a loss of power the earlier pieces may be garbage, so check the whole snapshot before you finish it.
+    /// After a power loss, the earlier chunks may be corrupt, so verify the whole snapshot before
+    /// finishing it.
     ///
     /// # Errors
-    /// Any error of the disk.
+    ///
+    /// Fails on an I/O error.
     pub fn receive(&self, base: &Base, content: &str) -> Result<SnapshotWriter, SnapshotError> {
         let Position { index, term } = base.position;
         let part = format!("{index:016x}-{term:016x}-{content}{PART}");
@@ -58,18 +59,18 @@ impl SnapshotStore {
 }
 
 impl SnapshotWriter {
-    /// Gives up a snapshot that is being received, and removes its file.
+    /// Abandons a snapshot that is being received, and removes its file.
     pub fn discard(mut self) {
         self.unfinished.is_kept = false;
     }
 
-    /// Keeps the file if the writer is dropped. From now on, [`SnapshotWriter::write`] writes through to the file at
-    /// once.
+    /// Keeps the file if the writer is dropped, and makes [`SnapshotWriter::write`] unbuffered.
     fn keep_unfinished(&mut self) {
         self.unfinished.is_kept = true;
     }
 
-    /// Continues with the file's content if the file begins with this snapshot's header. Returns whether it does.
+    /// Resumes from the file's content if it starts with this snapshot's header. Returns whether it
+    /// does.
     fn resume(&mut self) -> io::Result<bool> {
         let mut header = vec![0; self.buffer.len()];
         let filled = self.file.read_at(&mut header, 0)?;

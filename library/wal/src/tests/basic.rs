@@ -31,7 +31,7 @@ fn a_new_directory_remembers_nothing_and_an_old_one_everything() {
     assert_eq!(recovered.torn, None);
 }
 
-/// A leader needs its time: later entries must not go back before it.
+/// A leader needs the last entry's timestamp, because timestamps must never decrease.
 #[test]
 fn the_last_entry_is_remembered_however_little_fits() {
     let disk = Arc::new(TestDisk::default());

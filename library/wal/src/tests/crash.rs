@@ -1,4 +1,4 @@
-//! Tests with a power cut at every byte, killed processes, and damage to every byte.
+//! Tests with power loss at every byte, killed processes, and corruption of every byte.
 
 use std::io;
 use std::path::PathBuf;
@@ -29,13 +29,13 @@ pub(super) fn history() -> Vec<Write> {
         write(25, 5, 5),
         write(30, 5, 5),
         write(35, 5, 6),
-        // This base has another term than the entry at its index, so the entries behind it go too.
+        // This base conflicts with the entry at its index, so all later entries are discarded too.
         write_with_base(37, 7),
         write(38, 2, 7),
     ]
 }
 
-/// Appends the writes until something fails. Returns the number of acknowledged writes.
+/// Appends the writes until one fails, and returns the number of acknowledged writes.
 fn append_all(disk: &Arc<TestDisk>, writes: &[Write]) -> usize {
     let Ok((mut wal, _)) = open(disk) else {
         return 0;
@@ -49,8 +49,8 @@ fn append_all(disk: &Arc<TestDisk>, writes: &[Write]) -> usize {
     writes.len()
 }
 
-/// Checks the state after a crash. It must hold all acknowledged writes, and may hold the one that was under way. The
-/// log must then work on.
+/// Checks the state after a crash: it must contain all acknowledged writes, may contain the one
+/// that was in progress, and must accept new writes.
 fn check_survives(disk: &Arc<TestDisk>, acknowledged: usize, writes: &[Write], at: u64) {
     let (mut wal, recovered) =
         open(disk).unwrap_or_else(|error| panic!("crash at {at}, {acknowledged} writes: {error}"));
@@ -58,13 +58,13 @@ fn check_survives(disk: &Arc<TestDisk>, acknowledged: usize, writes: &[Write], a
     let with_next = (acknowledged + 1).min(writes.len());
     let held = (acknowledged..=with_next).find(|count| found == model(&writes[..*count]));
     let held = held.unwrap_or_else(|| panic!("crash at {at}, {acknowledged} writes: {found:?}"));
-    // The recovered writes must be durable by now, and new ones must be possible.
+    // The recovered writes must now be durable, and new writes must succeed.
     let mut all = writes[..held].to_vec();
     let next = write(found.last + 1, 2, 9);
     wal.append(&[&next]).expect("appends");
     all.push(next);
     drop(wal);
-    let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens again");
+    let (_wal, recovered) = open(&disk.after_power_cut()).expect("log should reopen");
     assert_eq!(recovered.restored, model(&all), "second crash after {at}");
 }
 
@@ -128,8 +128,8 @@ pub(super) fn files(disk: &TestDisk) -> Vec<PathBuf> {
     paths.filter(|path| !path.ends_with("lock")).collect()
 }
 
-/// Damages `length` bytes at each multiple of `length` in every file, one place at a time. Returns how often the start
-/// was refused.
+/// Corrupts `length` bytes at each multiple of `length` in every file, one location at a time.
+/// Returns how often opening the log failed.
 fn rot(
     disk: &Arc<TestDisk>,
     (length, damage): (usize, fn(&mut u8)),
@@ -181,7 +181,7 @@ fn p47_rot_of_any_byte_is_refused_or_harmless_after_a_checkpoint() {
     wal.checkpoint().expect("checkpoints");
     drop(wal);
     let refused = rot(&disk.after_power_cut(), BYTE, &model(&writes), None);
-    assert!(refused > 400, "only {refused} places count");
+    assert!(refused > 400, "only {refused} corruptions were detected");
 }
 
 /// This includes the sector of the newest append.
@@ -196,7 +196,7 @@ fn p47_loss_of_any_sector_is_refused_or_harmless_after_a_checkpoint() {
             drop(wal);
             let sector = (SECTOR_BYTES, damage);
             let refused = rot(&disk.after_power_cut(), sector, &model(writes), None);
-            assert!(refused > 1, "only {refused} places count");
+            assert!(refused > 1, "only {refused} corruptions were detected");
         }
     }
 }
@@ -208,7 +208,7 @@ fn p47_loss_of_any_sector_before_a_torn_tail_is_refused_or_harmless_after_a_chec
     let (disk, mut wal) = finished(&writes);
     disk.cut_power_after(100);
     wal.append(&[&write(7, 3, 1)])
-        .expect_err("the power is gone");
+        .expect_err("power loss should fail the append");
     drop(wal);
     let disk = disk.after_kill();
     let (wal, recovered) = open(&disk).expect("opens");
@@ -244,7 +244,7 @@ fn a_missing_file_is_reported_as_damage() {
         }
         let image = disk.after_kill();
         image.lose_file(&path);
-        let error = open(&image).map(|_| ()).expect_err("is missed");
+        let error = open(&image).map(|_| ()).expect_err("missing file should be detected");
         assert!(matches!(error, OpenError::Damaged(_)), "{error}");
         assert!(error.to_string().contains("missing"), "{error}");
     }
@@ -256,11 +256,11 @@ fn p47_a_torn_tail_is_reported_and_never_written_over() {
     let (disk, mut wal) = finished(&writes);
     disk.cut_power_after(100);
     wal.append(&[&write(4, 3, 1)])
-        .expect_err("the power is gone");
+        .expect_err("power loss should fail the append");
     drop(wal);
     let disk = disk.after_kill();
     let (mut wal, recovered) = open(&disk).expect("opens");
-    let torn = recovered.torn.as_ref().expect("is reported").to_string();
+    let torn = recovered.torn.as_ref().expect("torn write should be reported").to_string();
     assert!(torn.contains("never acknowledged"), "{torn}");
     assert_eq!(recovered.restored, model(&writes));
     disk.take_ops();
@@ -268,12 +268,12 @@ fn p47_a_torn_tail_is_reported_and_never_written_over() {
     let in_next = |op: &super::disk::Op| matches!(op, super::disk::Op::Write(path, 0, _) if path.ends_with("0000000000000002.log"));
     assert!(disk.take_ops().iter().any(in_next));
     drop(wal);
-    let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens again");
+    let (_wal, recovered) = open(&disk.after_power_cut()).expect("log should reopen");
     assert_eq!(recovered.torn, None);
     assert_eq!(recovered.restored.last, 4);
 }
 
-/// A recycled file holds whole batches, and one of them may begin exactly where the log ends.
+/// A recycled file contains intact batches, one of which may start exactly where the log ends.
 #[test]
 fn old_batches_in_a_recycled_file_are_no_unfinished_write() {
     let disk = Arc::new(TestDisk::default());
@@ -300,13 +300,14 @@ fn a_manifest_that_forgot_a_begun_segment_is_not_believed() {
     let mut bytes = disk.bytes(&path);
     bytes[4096..].fill(0);
     disk.set_bytes(&path, bytes);
-    let error = open(&disk).map(|_| ()).expect_err("is refused");
+    let error = open(&disk).map(|_| ()).expect_err("manifest should be rejected");
     let text = error.to_string();
-    assert!(text.contains("manifest is damaged"), "{text}");
+    assert!(text.contains("manifest is corrupt"), "{text}");
     assert!(text.contains("0000000000000002.log"), "{text}");
 }
 
-/// The directory was copied, and both copies were started. A log that is joined from both files is not valid.
+/// The directory was copied, and both copies were written to. A segment that is spliced from both
+/// must not validate.
 #[test]
 fn a_batch_of_another_history_does_not_continue_the_chain() {
     let (disk, wal) = finished(&[write(1, 1, 1)]);
@@ -329,12 +330,12 @@ fn a_batch_of_another_history_does_not_continue_the_chain() {
     let end = pieced
         .iter()
         .rposition(|byte| *byte != 0)
-        .expect("it holds something")
+        .expect("segment should contain data")
         + 1;
     let end = end.next_multiple_of(8);
     pieced[end..].copy_from_slice(&other.bytes(&path)[end..]);
     one.set_bytes(&path, pieced);
-    let (_wal, recovered) = open(&one).expect("the end is taken for an unfinished write");
+    let (_wal, recovered) = open(&one).expect("foreign batch should count as a torn write");
     assert!(recovered.torn.is_some());
     assert_eq!(recovered.restored, model(&[write(1, 1, 1), write(2, 1, 1)]));
 }

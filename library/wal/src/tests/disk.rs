@@ -1,4 +1,5 @@
-//! A disk in memory. It can lose unflushed data, tear writes, fail, fill up, and it counts its operations.
+//! An in-memory disk that can lose unsynced data, tear writes, fail and fill up. It also records
+//! its operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,7 +29,8 @@ const PAGE_BYTES: usize = 4096;
 struct Content {
     live: Vec<u8>,
     durable: Vec<u8>,
-    /// The pages that a failed flush has marked as clean. No flush writes them until they are written to again.
+    /// The pages that a failed fsync has marked clean. They are not written back until they are
+    /// modified again.
     lost_pages: BTreeSet<usize>,
 }
 
@@ -58,7 +60,8 @@ impl Content {
         }
     }
 
-    /// Fails as Linux does ("fsyncgate"): the unflushed bytes can still be read, but never reach the disk.
+    /// Fails like Linux ("fsyncgate"): the unsynced bytes remain readable, but never reach the
+    /// disk.
     fn fail_to_flush(&mut self) {
         let differs = |page: &usize| {
             let page = |bytes: &[u8]| {
@@ -95,7 +98,7 @@ struct State {
     dead: bool,
 }
 
-/// The disk. [`TestDisk::after_power_cut`] loses everything that was not flushed.
+/// A simulated disk. [`TestDisk::after_power_cut`] loses everything that was not synced.
 #[derive(Clone, Default)]
 pub(super) struct TestDisk(Arc<Mutex<State>>);
 
@@ -117,21 +120,21 @@ impl Drop for TestLock {
 
 impl TestDisk {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no test panics in here")
+        self.0.lock().expect("mutex should not be poisoned")
     }
 
-    /// Returns the disk after a power cut: only flushed bytes under flushed names are left.
+    /// Returns the disk after a power loss, with only synced data and synced directory entries.
     pub(super) fn after_power_cut(&self) -> Arc<Self> {
         self.copied(|state| &state.durable, |content| content.durable.clone())
     }
 
-    /// Returns the disk as a killed process leaves it. It is the same after a power cut if everything was written by
-    /// then.
+    /// Returns the disk after the process is killed, which equals a power loss after all data was
+    /// written back.
     pub(super) fn after_kill(&self) -> Arc<Self> {
         self.copied(|state| &state.live, |content| content.live.clone())
     }
 
-    /// Returns the disk after a power cut that tore the unflushed writes. Any part of them may be there or not.
+    /// Returns the disk after a power loss that persisted an arbitrary subset of the unsynced data.
     pub(super) fn after_tear(&self, seed: u64) -> Arc<Self> {
         self.copied(|state| &state.durable, |content| torn(content, seed))
     }
@@ -210,7 +213,7 @@ impl TestDisk {
         state.contents[state.live[path]].live.clone()
     }
 
-    /// Replaces a file's bytes, to damage it.
+    /// Replaces a file's contents, to simulate corruption.
     pub(super) fn set_bytes(&self, path: &Path, bytes: Vec<u8>) {
         let mut state = self.state();
         let id = state.live[path];
@@ -242,7 +245,7 @@ fn torn(content: &Content, seed: u64) -> Vec<u8> {
 impl State {
     fn begin(&mut self, op: Op) -> io::Result<()> {
         if self.dead {
-            return Err(io::Error::other("the power is gone"));
+            return Err(io::Error::other("simulated power loss"));
         }
         let number = self.ops.len();
         self.ops.push(op);
@@ -378,7 +381,7 @@ impl DiskFile for TestFile {
         state.written += count as u64;
         state.dead = count < bytes.len();
         if state.dead {
-            return Err(io::Error::other("the power is gone"));
+            return Err(io::Error::other("simulated power loss"));
         }
         Ok(())
     }

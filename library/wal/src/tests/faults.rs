@@ -27,7 +27,7 @@ fn one_append_is_one_write_and_one_flush_also_where_a_segment_begins() {
         assert_eq!(written, flushed);
         begun += usize::from(*offset == 0);
     }
-    assert!(begun > 5, "only {begun} segments were begun");
+    assert!(begun > 5, "only {begun} segments were started");
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn p46_failed_flush_and_failed_write_close_the_log_for_good() {
         assert!(error.to_string().contains("must stop"), "{error}");
         disk.take_ops();
         for _ in 0..2 {
-            let error = wal.append(&[&next]).expect_err("stays closed");
+            let error = wal.append(&[&next]).expect_err("log should stay closed");
             assert!(matches!(error, AppendError::Closed { .. }), "{error}");
         }
         assert!(matches!(wal.checkpoint(), Err(AppendError::Closed { .. })));
@@ -52,7 +52,7 @@ fn p46_failed_flush_and_failed_write_close_the_log_for_good() {
         assert_eq!(
             disk.take_ops(),
             [],
-            "nothing touches the disk after the failed {doing}"
+            "there should be no I/O after the failed {doing}"
         );
     }
 }
@@ -63,20 +63,20 @@ fn p46_what_a_killed_process_left_unflushed_is_flushed_at_the_next_start() {
     let (mut wal, _) = open(&disk).expect("opens");
     disk.take_ops();
     disk.fail_op(1, io::ErrorKind::Other);
-    wal.append(&[&write(1, 1, 1)]).expect_err("the flush fails");
+    wal.append(&[&write(1, 1, 1)]).expect_err("fsync should fail");
     drop(wal);
-    // The page cache still holds the write, but the disk never got it.
+    // The write is still in the page cache, but never reached the disk.
     let (_wal, recovered) = open(&disk).expect("opens");
     assert_eq!(recovered.restored.last, 1);
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
     assert_eq!(
         recovered.restored.last, 1,
-        "what a start believed is durable"
+        "recovered state should be durable"
     );
 }
 
-/// This holds for any failed operation: of the log, its manifest, or the preparation of the next segment. The page
-/// cache shows bytes that the disk may not have, and the next start builds on them.
+/// After any failed operation on the log, its manifest or the next segment, the page cache may
+/// contain bytes that are not on disk, and the next startup relies on them.
 #[test]
 fn p46_what_any_failed_operation_left_is_flushed_before_anything_is_built_on_it() {
     let mut removals = 0;
@@ -106,12 +106,12 @@ fn p46_what_any_failed_operation_left_is_flushed_before_anything_is_built_on_it(
         removals += usize::from(removed.is_some());
         assert!(
             removed.is_none_or(|removed| flushed.is_some_and(|flushed| flushed < removed)),
-            "{failing}: a power cut would leave a list of segments that are gone"
+            "{failing}: after a power loss, the manifest would list deleted segments"
         );
         let last = recovered.restored.last;
         assert!(
             last + 1 >= index,
-            "{failing}: an acknowledged entry is gone"
+            "{failing}: an acknowledged entry was lost"
         );
         for index in last + 1..last + 4 {
             wal.append(&[&write(index, 1, 1)]).expect("appends");
@@ -121,11 +121,11 @@ fn p46_what_any_failed_operation_left_is_flushed_before_anything_is_built_on_it(
         let (_wal, recovered) = opened.unwrap_or_else(|error| panic!("{failing}: {error}"));
         assert_eq!(recovered.restored.last, last + 3, "{failing}");
     }
-    assert!(removals > 0, "a start finds segments that were dropped");
+    assert!(removals > 0, "some startup should remove dropped segments");
 }
 
-/// A witness must keep the log for as long as one of the two full replicas is gone. A process can open only a limited
-/// number of files.
+/// A witness retains its log for as long as one of the two full replicas is down, and a process can
+/// only open a limited number of files.
 #[test]
 fn a_log_that_must_be_kept_long_has_few_files() {
     let disk = Arc::new(TestDisk::default());
@@ -143,7 +143,7 @@ fn a_log_that_must_be_kept_long_has_few_files() {
     }
     let files = disk.paths().len();
     let usual = bytes / small().segment_bytes as usize;
-    assert!(files < usual / 3, "{files} files, and not {usual}");
+    assert!(files < usual / 3, "{files} files should be far fewer than {usual}");
     drop(wal);
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
     assert_eq!(recovered.restored.last, 2_000);
@@ -162,7 +162,7 @@ fn log_with_recycled_files() -> (Arc<TestDisk>, Wal) {
         wal.maintenance().expect("upkeep");
     }
     // This step drops most of the log at once.
-    step(&mut wal, 200).expect("there is room");
+    step(&mut wal, 200).expect("append should succeed");
     assert!(has_recycled_files(&disk));
     (disk, wal)
 }
@@ -175,17 +175,17 @@ fn recycled_files_are_deleted_on_a_nearly_full_disk() {
     assert!(!has_recycled_files(&disk));
 }
 
-/// The recycled files are free space.
+/// The recycled files can be deleted to make space.
 #[test]
 fn a_log_with_files_to_use_again_opens_on_a_full_disk() {
     let (disk, wal) = log_with_recycled_files();
     drop(wal);
     disk.set_room(Some(disk.used()));
-    let (_wal, recovered) = open(&disk).expect("opens on a full disk");
+    let (_wal, recovered) = open(&disk).expect("log should open on a full disk");
     assert_eq!(recovered.restored.last, 200);
 }
 
-/// Appends an entry, drops the head of the log, and prepares the next segment.
+/// Appends an entry, compacts the log, and preallocates the next segment.
 fn step(wal: &mut Wal, index: u64) -> Result<(), AppendError> {
     let writes = [&write(index, 1, 1), &write_with_base(index - 1, 1)];
     wal.append(&writes)?;
@@ -210,27 +210,27 @@ fn full_disk_refuses_before_it_writes_and_recovers_by_itself() {
             Err(error) => break error,
         }
         wal.maintenance()
-            .expect("a full disk is no failure of upkeep");
+            .expect("a full disk should not fail maintenance");
     };
     assert!(matches!(refused, AppendError::NoSpace { .. }), "{refused}");
-    assert!(warned, "the warning comes before the refusal");
+    assert!(warned, "low space should be reported before an append is rejected");
     assert!(wal.maintenance().expect("upkeep").low_space);
     let next = write(writes.len() as u64 + 1, 1, 1);
-    wal.append(&[&next]).expect_err("still full");
+    wal.append(&[&next]).expect_err("disk should still be full");
     let image = disk.after_power_cut();
     let (_, recovered) = open(&image).expect("opens");
     assert_eq!(recovered.restored, model(&writes));
     disk.set_room(None);
     assert!(!wal.maintenance().expect("upkeep").low_space);
-    wal.append(&[&next]).expect("appends again");
+    wal.append(&[&next]).expect("next append should succeed");
     writes.push(next);
     drop(wal);
     let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
     assert_eq!(recovered.restored, model(&writes));
 }
 
-/// A flood of connections can use up a process's files. The refused appends have written nothing, so the log works on
-/// afterwards.
+/// A flood of connections can exhaust a process's file descriptors. The rejected appends write
+/// nothing, so the log remains usable.
 #[test]
 fn too_many_open_files_refuse_what_needs_another_segment_until_some_are_closed() {
     for openings in 0..2 {
@@ -246,7 +246,7 @@ fn too_many_open_files_refuse_what_needs_another_segment_until_some_are_closed()
                     Err(error) => break error,
                 }
                 let kept_up = wal.maintenance();
-                kept_up.expect("too many open files are no failure of upkeep");
+                kept_up.expect("too many open files should not fail maintenance");
             };
             assert!(matches!(refused, AppendError::NoSpace { .. }), "{refused}");
             let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
@@ -279,9 +279,9 @@ fn the_vote_and_the_base_survive_the_dropping_of_the_head() {
     wal.append(&[&vote]).expect("appends");
     disk.cut_power_after(100);
     wal.append(&[&write(60, 3, 42)])
-        .expect_err("the power is gone");
+        .expect_err("power loss should fail the append");
     drop(wal);
-    // Behind a torn write, the next batch begins a segment. Here that batch has no entries.
+    // After a torn write, the next batch starts a new segment. Here, that batch has no entries.
     let image = disk.after_kill();
     let (mut wal, recovered) = open(&image).expect("opens");
     assert!(recovered.torn.is_some());
@@ -292,7 +292,7 @@ fn the_vote_and_the_base_survive_the_dropping_of_the_head() {
     let logs = logs.filter(|path| path.extension() == Some("log".as_ref()));
     assert!(
         logs.count() <= 2,
-        "only the new segment and the next are kept"
+        "only the active and the spare segment should remain"
     );
     let (_, recovered) = open(&image.after_power_cut()).expect("opens");
     assert_eq!(recovered.restored.hard_state, vote.hard_state);
@@ -304,10 +304,10 @@ fn only_one_has_the_directory_at_a_time() {
     let disk = Arc::new(TestDisk::default());
     let (wal, _) = open(&disk).expect("opens");
     let reader = wal.reader();
-    let error = open(&disk).map(|_| ()).expect_err("is locked");
+    let error = open(&disk).map(|_| ()).expect_err("directory should be locked");
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     drop(wal);
-    open(&disk).expect("a reader does not hold the lock");
+    open(&disk).expect("a reader should not hold the lock");
     assert_eq!(reader.read(1, 9, 9).expect("reads").len(), 0);
 }
 
@@ -317,7 +317,7 @@ fn another_cluster_replica_or_initial_members_are_refused() {
     open(&disk).expect("opens");
     let refused = |bootstrap: &Bootstrap| {
         let opened = Wal::open(disk.clone(), Path::new(DIR), small(), bootstrap);
-        opened.map(|_| ()).expect_err("is refused")
+        opened.map(|_| ()).expect_err("identity should be rejected")
     };
     let mut other = bootstrap();
     other.cluster = 1;
@@ -333,7 +333,7 @@ fn another_cluster_replica_or_initial_members_are_refused() {
     assert!(error.to_string().contains("1=a:1,2=b:2,3=c:3"), "{error}");
     other.initial_members.clear();
     Wal::open(disk.clone(), Path::new(DIR), small(), &other)
-        .expect("an empty list contradicts nothing");
+        .expect("an empty member list should be accepted");
 }
 
 #[test]
@@ -342,12 +342,12 @@ fn an_entry_that_rotted_before_it_was_written_is_refused() {
     let (mut wal, _) = open(&disk).expect("opens");
     let mut bad = write(1, 2, 1);
     Arc::make_mut(&mut bad.entries)[1].checksum ^= 1;
-    let error = wal.append(&[&bad]).expect_err("is refused");
+    let error = wal.append(&[&bad]).expect_err("append should be rejected");
     assert!(
         matches!(error, AppendError::BadEntry { index: 2, .. }),
         "{error}"
     );
-    wal.append(&[&write(1, 2, 1)]).expect("goes on");
+    wal.append(&[&write(1, 2, 1)]).expect("next append should succeed");
 }
 
 #[test]
@@ -370,12 +370,12 @@ fn p48_reading_respects_the_bounds_and_sees_rot() {
     assert_eq!(
         reader.read(4, 7, 1).expect("reads"),
         expected[1..2],
-        "one at least"
+        "at least one entry should be returned"
     );
     let two = 2 * expected[0].bytes();
     assert_eq!(reader.read(4, 7, two).expect("reads"), expected[1..3]);
     assert_eq!(reader.read(8, 9, 1).expect("reads"), []);
-    let error = reader.read(2, 7, 1).expect_err("is compacted");
+    let error = reader.read(2, 7, 1).expect_err("entry should be compacted");
     assert!(
         matches!(error, ReadError::Compacted { base: 2, .. }),
         "{error}"
@@ -386,17 +386,18 @@ fn p48_reading_respects_the_bounds_and_sees_rot() {
             disk.set_bytes(&path, rotten);
         }
     }
-    let error = reader.read(3, 7, 10_000).expect_err("is damaged");
+    let error = reader.read(3, 7, 10_000).expect_err("corruption should be detected");
     assert!(matches!(error, ReadError::Damaged(_)), "{error}");
 }
 
-/// Each of the two faults alone is distinguished from an unfinished write by the bytes behind it. The same must hold
-/// for both faults together.
+/// The data that follows distinguishes either fault from a torn write. The same must hold when both
+/// occur together.
 #[test]
 fn a_segment_whose_first_batch_rotted_is_damage_also_if_the_next_one_lost_its_header() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
-    // Each append fills a segment, so no later batch of the same segment proves that the first one was flushed.
+    // Each append fills a segment, so no later batch in the same segment proves that the first one
+    // was synced.
     for first in (1..400).step_by(40) {
         wal.append(&[&write(first, 40, 1)]).expect("appends");
     }
@@ -416,14 +417,15 @@ fn a_segment_whose_first_batch_rotted_is_damage_also_if_the_next_one_lost_its_he
         let opened = open(&image).map(|(_, recovered)| recovered.restored);
         match opened {
             Err(OpenError::Damaged(_)) => {}
-            // The last segment may be prepared and not begun.
+            // The last segment may be preallocated and unused.
             Ok(_) if pair[1] == segments[segments.len() - 1] => {}
             other => panic!("{pair:?}: {other:?}"),
         }
     }
 }
 
-/// The next segment is prepared only after that. Else this damage would pass for an unfinished write.
+/// The next segment is only preallocated after that sync. Otherwise, this corruption would look
+/// like a torn write.
 #[test]
 fn a_prepared_segment_proves_that_the_first_batch_before_it_was_flushed() {
     let disk = Arc::new(TestDisk::default());
@@ -436,12 +438,12 @@ fn a_prepared_segment_proves_that_the_first_batch_before_it_was_flushed() {
     drop(wal);
     let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
     let mut segments: Vec<_> = disk.paths().into_iter().filter(is_log).collect();
-    segments.pop().expect("it is prepared");
-    let active = segments.pop().expect("it is active");
+    segments.pop().expect("spare segment should exist");
+    let active = segments.pop().expect("active segment should exist");
     let mut rotten = disk.bytes(&active);
     rotten[70] ^= 1;
     disk.set_bytes(&active, rotten);
-    let error = open(&disk).map(|_| ()).expect_err("it is damaged");
+    let error = open(&disk).map(|_| ()).expect_err("corruption should be detected");
     assert!(
         error.to_string().contains(&*active.to_string_lossy()),
         "{error}"
@@ -464,7 +466,7 @@ fn an_append_larger_than_a_segment_gets_one_of_its_size() {
     assert_eq!(recovered.restored, model(&writes));
 }
 
-/// The entries share their payload's bytes, so this test needs less than a gigabyte.
+/// The entries share one payload buffer, so this test needs less than a gigabyte.
 #[test]
 fn an_append_beyond_the_bound_is_refused_and_writes_nothing() {
     let disk = Arc::new(TestDisk::default());
@@ -480,13 +482,13 @@ fn an_append_beyond_the_bound_is_refused_and_writes_nothing() {
         ..write(1, 0, 1)
     };
     disk.take_ops();
-    let error = wal.append(&[&large]).expect_err("is refused");
+    let error = wal.append(&[&large]).expect_err("append should be rejected");
     assert!(matches!(error, AppendError::TooLarge { .. }), "{error}");
     assert_eq!(disk.take_ops(), []);
-    wal.append(&[&write(1, 2, 1)]).expect("goes on");
+    wal.append(&[&write(1, 2, 1)]).expect("next append should succeed");
 }
 
-/// Appends entries until the disk is full to the last one that fits. Returns the refused write.
+/// Appends entries until the disk is full, and returns the rejected write.
 fn fill(disk: &TestDisk, wal: &mut Wal) -> Write {
     for index in 1.. {
         if index == 100 {
@@ -500,19 +502,21 @@ fn fill(disk: &TestDisk, wal: &mut Wal) -> Write {
             Err(error) => panic!("{error}"),
         }
     }
-    unreachable!("the disk fills")
+    unreachable!("the disk should fill up")
 }
 
-/// A witness's log fills its disk. The base that makes room comes behind a write that has none.
+/// A witness's log fills its disk, and the base that would free space is queued after a write that
+/// does not fit.
 #[test]
 fn a_base_makes_room_for_the_writes_before_it() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let mut writes = vec![fill(&disk, &mut wal)];
     let last = writes[0].entries[0].position.index;
-    // The base rises in small steps, as when a member catches up. The first steps free no segment.
+    // The base advances in small steps, as when a member catches up. The first steps free no
+    // segment.
     for base in 1.. {
-        assert!(base < 100, "the disk stays full");
+        assert!(base < 100, "space should have been freed");
         writes.push(write_with_base(base, 1));
         if wal.append(&writes.iter().collect::<Vec<_>>()).is_ok() {
             let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
@@ -530,13 +534,13 @@ fn a_base_that_goes_first_takes_nothing_else_along() {
     let next = fill(&disk, &mut wal).entries[0].position.index;
     let restored = || open(&disk.after_power_cut()).expect("opens").1.restored;
     let before = restored();
-    // This write is larger than the whole disk, and of a later term.
+    // This write is larger than the whole disk, and has a later term.
     let large = write(next, 10_000, 2);
     wal.append(&[&large, &write_with_base(next, 2)])
-        .expect_err("no room");
-    assert_eq!(restored(), before, "the log lacks the entry of this base");
+        .expect_err("disk should be full");
+    assert_eq!(restored(), before, "a base whose entry is not in the log should not be stored");
     wal.append(&[&large, &write_with_base(50, 1)])
-        .expect_err("no room");
+        .expect_err("disk should be full");
     let after = restored();
     assert_eq!(after.base.position, Position::new(50, 1));
     assert_eq!(after.hard_state, before.hard_state);

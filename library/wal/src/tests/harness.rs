@@ -1,4 +1,4 @@
-//! A small log for tests.
+//! Helpers for testing a small log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ pub(super) fn write_with_base(index: u64, term: u64) -> Write {
     }
 }
 
-/// Computes the state after these writes a second time, in the simplest way.
+/// A reference model that computes the expected state after these writes.
 pub(super) fn model(writes: &[Write]) -> Restored {
     let mut restored = Restored::default();
     let log = &mut restored.tail;

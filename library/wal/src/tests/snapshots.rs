@@ -1,4 +1,5 @@
-//! Tests of snapshots: each is whole or does not exist, and the older one serves if the newest is damaged.
+//! Tests that snapshots are stored atomically, and that the older one is used if the newest is
+//! corrupt.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
@@ -22,7 +23,7 @@ fn store(disk: &Arc<TestDisk>) -> SnapshotStore {
 }
 
 fn base(index: u64) -> Base {
-    *write_with_base(index, 1).base.expect("has one")
+    *write_with_base(index, 1).base.expect("write should have a base")
 }
 
 fn content(index: u64) -> Vec<u8> {
@@ -50,8 +51,8 @@ fn the_newest_two_are_kept_and_the_newest_is_read() {
     }
     let positions = [Position::new(20, 1), Position::new(30, 1)];
     assert_eq!(store.list().expect("lists"), positions);
-    let newest = store.newest(Position::new(20, 1)).expect("is intact");
-    let mut snapshot = newest.snapshot.expect("is there");
+    let newest = store.newest(Position::new(20, 1)).expect("snapshot should be intact");
+    let mut snapshot = newest.snapshot.expect("snapshot should exist");
     assert_eq!(*snapshot.base(), base(30));
     let mut read = Vec::new();
     snapshot.read_to_end(&mut read).expect("reads");
@@ -75,13 +76,13 @@ fn p43_a_power_cut_at_every_byte_leaves_the_old_or_the_new() {
         for image in [disk.after_power_cut(), disk.after_kill()] {
             let newest = store(&image)
                 .newest(Position::new(10, 1))
-                .expect("one is whole");
-            assert!(newest.damaged.is_empty(), "cut at {at}");
-            let mut snapshot = newest.snapshot.expect("one is there");
+                .expect("snapshot should be intact");
+            assert!(newest.damaged.is_empty(), "power loss at {at}");
+            let mut snapshot = newest.snapshot.expect("snapshot should exist");
             let index = snapshot.base().position.index;
             assert!(
                 index == 20 || !saved,
-                "cut at {at}: a finished snapshot is gone"
+                "power loss at {at}: a finished snapshot was lost"
             );
             let mut read = Vec::new();
             snapshot.read_to_end(&mut read).expect("reads");
@@ -105,7 +106,7 @@ fn rot_of_any_byte_of_the_newest_falls_back_to_the_older() {
     for index in [10, 20] {
         save(&store(&disk), index, &short(index)).expect("saves");
     }
-    let path = disk.paths().pop().expect("has two");
+    let path = disk.paths().pop().expect("snapshot files should exist");
     let sound = disk.bytes(&path);
     for at in 0..sound.len() {
         let mut rotten = sound.clone();
@@ -113,11 +114,11 @@ fn rot_of_any_byte_of_the_newest_falls_back_to_the_older() {
         disk.set_bytes(&path, rotten);
         let store = open(&disk, DIRECTORY_ID).unwrap_or_else(|error| panic!("byte {at}: {error}"));
         let newest = store.newest(Position::new(10, 1));
-        let newest = newest.expect("the older serves");
+        let newest = newest.expect("older snapshot should be usable");
         assert_eq!(newest.damaged.len(), 1, "byte {at}");
-        let snapshot = newest.snapshot.expect("it was found");
+        let snapshot = newest.snapshot.expect("snapshot should exist");
         assert_eq!(snapshot.base().position.index, 10);
-        // The log begins after the older snapshot here, so no snapshot serves.
+        // Here the log starts after the older snapshot, so neither is usable.
         match store.newest(Position::new(11, 1)) {
             Err(SnapshotError::Unusable { .. }) => {}
             other => panic!("byte {at}: {:?}", other.map(|newest| newest.damaged)),
@@ -148,18 +149,18 @@ fn p43_a_log_without_its_snapshot_says_so() {
     assert!(
         store
             .newest(Position::default())
-            .expect("none is needed")
+            .expect("uncompacted log should need no snapshot")
             .snapshot
             .is_none()
     );
     let error = store
         .newest(Position::new(9, 2))
         .map(|_| ())
-        .expect_err("one is needed");
+        .expect_err("compacted log should need a snapshot");
     assert!(error.to_string().contains("9@2"), "{error}");
 }
 
-/// The next start finds a name that a killed process has left in the page cache, and must make it durable.
+/// Startup must sync a directory entry that a killed process has left only in the page cache.
 #[test]
 fn p46_a_snapshot_that_a_start_has_seen_survives_a_power_cut() {
     for failing in 0..8 {
@@ -198,12 +199,12 @@ fn a_partly_received_snapshot_is_continued_by_the_next_writer() {
     writer.finish().expect("finishes");
     let newest = store(&disk)
         .newest(Position::new(20, 1))
-        .expect("is intact");
+        .expect("snapshot should be intact");
     let mut read = Vec::new();
-    let mut snapshot = newest.snapshot.expect("is there");
+    let mut snapshot = newest.snapshot.expect("snapshot should exist");
     snapshot.read_to_end(&mut read).expect("reads");
     assert_eq!(read, sound);
-    assert_eq!(disk.paths().len(), 1, "nothing else is left");
+    assert_eq!(disk.paths().len(), 1, "no other file should remain");
 }
 
 #[test]
@@ -221,12 +222,12 @@ fn a_received_snapshot_of_another_content_or_base_begins_anew() {
         ..Base::default()
     };
     let writer = store(&disk).receive(&other, "b").expect("begins");
-    assert_eq!(writer.length(), 0, "with other members");
+    assert_eq!(writer.length(), 0, "a different membership should restart the transfer");
     drop(writer);
     let (writer, length) = arrived(&disk, "b");
     assert_eq!(length, 0);
     writer.discard();
-    assert_eq!(disk.paths(), [] as [&Path; 0], "given up, it is gone");
+    assert_eq!(disk.paths(), [] as [&Path; 0], "a discarded snapshot should be removed");
 }
 
 #[test]
@@ -238,30 +239,31 @@ fn a_partly_received_snapshot_is_removed_once_a_newer_one_is_finished() {
         drop(writer);
         save(&store(&disk), index, &short(index)).expect("saves");
         let (_, length) = arrived(&disk, "a");
-        assert_eq!(length > 0, is_left, "a snapshot of {index}");
+        assert_eq!(length > 0, is_left, "after a snapshot at {index}");
     }
 }
 
-/// Both orders are dangerous: a newer foreign snapshot would be restored, and an older one would be removed.
+/// Both orders are dangerous: a newer foreign snapshot would be restored, and an older one would be
+/// deleted.
 #[test]
 fn a_snapshot_of_another_directory_is_refused_and_kept() {
     for (theirs, ours) in [(20, 10), (10, 20)] {
         let disk = Arc::new(TestDisk::default());
         save(&open(&disk, 0xb).expect("opens"), theirs, &short(theirs)).expect("saves");
-        let foreign = disk.paths().pop().expect("is there");
+        let foreign = disk.paths().pop().expect("snapshot should exist");
         let store = SnapshotStore::existing(disk.clone(), Path::new(DIR), 0xa);
         save(&store, ours, &short(ours)).expect("saves");
         let said = open(&disk, 0xa)
             .map(drop)
-            .expect_err("one is of another directory");
+            .expect_err("foreign snapshot should be rejected");
         let said = said.to_string();
         for part in [foreign.to_str().expect("ASCII"), "000b,", "000a,"] {
             assert!(said.contains(part), "{part}: {said}");
         }
-        assert_eq!(disk.paths().len(), 2, "nothing is thrown away");
-        disk.remove(&foreign).expect("is there");
+        assert_eq!(disk.paths().len(), 2, "no snapshot should be deleted");
+        disk.remove(&foreign).expect("snapshot should exist");
         let newest = open(&disk, 0xa).expect("opens").newest(Position::default());
-        let snapshot = newest.expect("is intact").snapshot.expect("is there");
+        let snapshot = newest.expect("snapshot should be intact").snapshot.expect("snapshot should exist");
         assert_eq!(snapshot.base().position.index, ours);
     }
 }
@@ -284,32 +286,32 @@ fn a_snapshot_is_read_from_anywhere_and_checked_if_read_whole() {
     let open = || store(&disk).at(Position::new(10, 1)).expect("opens");
     let mut reader = open();
     for at in [89, 0, 40, 90] {
-        reader.seek(SeekFrom::Start(at)).expect("is inside");
+        reader.seek(SeekFrom::Start(at)).expect("offset should be in range");
         let mut read = Vec::new();
         reader.read_to_end(&mut read).expect("reads");
         assert_eq!(read, short(10)[at as usize..]);
     }
     assert!(reader.seek(SeekFrom::Start(91)).is_err());
     assert!(reader.seek(SeekFrom::End(-91)).is_err());
-    let path = disk.paths().pop().expect("is there");
+    let path = disk.paths().pop().expect("snapshot should exist");
     let mut rotten = disk.bytes(&path);
     let place = rotten.len() - 30;
     rotten[place] ^= 1;
     disk.set_bytes(&path, rotten);
     let mut reader = open();
-    reader.seek(SeekFrom::Start(40)).expect("is inside");
-    reader.seek(SeekFrom::Start(0)).expect("is inside");
-    let error = reader.read_to_end(&mut Vec::new()).expect_err("it rotted");
+    reader.seek(SeekFrom::Start(40)).expect("offset should be in range");
+    reader.seek(SeekFrom::Start(0)).expect("offset should be in range");
+    let error = reader.read_to_end(&mut Vec::new()).expect_err("corruption should be detected");
     assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
 }
 
-/// Two writers, one of an own and one of a received snapshot, can finish at the same time and both remove the same old
-/// one.
+/// The writers of a local and a received snapshot can finish concurrently, and both remove the same
+/// old snapshot.
 #[test]
 fn removing_a_snapshot_twice_is_no_error() {
     let store = store(&Arc::new(TestDisk::default()));
     save(&store, 10, &short(10)).expect("saves");
     for _ in 0..2 {
-        store.remove(Position::new(10, 1)).expect("it is gone");
+        store.remove(Position::new(10, 1)).expect("removal should succeed");
     }
 }

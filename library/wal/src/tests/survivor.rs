@@ -1,5 +1,5 @@
-//! Tests of a recovery, in which the last replica of a group becomes a cluster of its own. A crash at any step must
-//! leave the old cluster or the new one.
+//! Tests of quorum-loss recovery, in which the last replica becomes a new cluster. A crash at any
+//! step must leave either the old or the new cluster.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,8 @@ fn history() -> Vec<Write> {
     ]
 }
 
-/// Returns a write as if replica 2 had been elected alone in term 9, and had appended a membership and a command.
+/// Returns the write that replica 2 would make if it won term 9 alone and appended a membership and
+/// a command.
 fn alone() -> Write {
     let payload = Membership::initial([Member::voter(2, "b:2")]).to_bytes();
     let entry = Entry {
@@ -81,11 +82,11 @@ fn read(disk: &Arc<TestDisk>) -> Result<Option<Survivor>, OpenError> {
 }
 
 fn survivor(disk: &Arc<TestDisk>) -> Survivor {
-    let found = read(disk).expect("it can be read");
-    found.expect("there is a replica")
+    let found = read(disk).expect("directory should be readable");
+    found.expect("directory should contain a replica")
 }
 
-/// Does the same as the command-line tool: completes an unfinished recovery, or begins one.
+/// Completes an unfinished recovery or starts a new one, like the command-line tool.
 fn recover(disk: &Arc<TestDisk>) -> Result<(), OpenError> {
     match survivor(disk) {
         unfinished if unfinished.is_unfinished() => unfinished.finish(),
@@ -99,16 +100,16 @@ fn check_recovered(disk: &Arc<TestDisk>, at: &str) {
     assert_eq!(recovered.identity.cluster, NEW, "{at}");
     assert_eq!(recovered.identity.directory_id, bootstrap().directory_id);
     assert_eq!(recovered.restored, after(), "{at}");
-    // The log works on, and no write of the recovery is repeated.
+    // The log is still writable, and the recovery's write is not repeated.
     wal.append(&[&write(15, 2, 10)]).expect("appends");
     drop(wal);
-    let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens again");
+    let (_wal, recovered) = open(&disk.after_power_cut()).expect("log should reopen");
     let all = [&history()[..], &[alone(), write(15, 2, 10)]].concat();
     assert_eq!(recovered.restored, model(&all), "{at}");
 }
 
-/// Checks that the directory holds the old cluster with its old log or the new one with its new log, and that a
-/// repeated recovery completes it.
+/// Checks that the directory contains either the old cluster and log or the new ones, and that
+/// repeating the recovery completes it.
 fn check_whole(disk: &Arc<TestDisk>, at: &str) {
     let image = disk.after_power_cut();
     let (_wal, recovered) = open(&image).unwrap_or_else(|error| panic!("{at}: {error}"));
@@ -124,15 +125,15 @@ fn check_whole(disk: &Arc<TestDisk>, at: &str) {
 fn p59_a_crash_at_every_step_leaves_the_old_cluster_or_the_new_one() {
     let whole = written();
     whole.take_ops();
-    recover(&whole).expect("it is recovered");
+    recover(&whole).expect("recovery should succeed");
     let total = whole.take_ops().len();
     assert!(total > 8, "only {total} steps");
-    check_recovered(&whole.after_power_cut(), "the end");
+    check_recovered(&whole.after_power_cut(), "after completion");
     for at in 0..total {
         let disk = written();
         disk.take_ops();
         disk.fail_op(at, io::ErrorKind::Other);
-        recover(&disk).expect_err("a step fails");
+        recover(&disk).expect_err("injected fault should fail the recovery");
         for (image, how) in [(disk.after_power_cut(), "cut"), (disk.after_kill(), "kill")] {
             check_whole(&image, &format!("{how} at step {at}"));
         }
@@ -146,31 +147,31 @@ fn p59_a_crash_at_every_step_leaves_the_old_cluster_or_the_new_one() {
 fn p59_a_power_cut_at_every_byte_leaves_the_old_cluster_or_the_new_one() {
     let whole = written();
     let began = whole.written();
-    recover(&whole).expect("it is recovered");
+    recover(&whole).expect("recovery should succeed");
     for at in 0..whole.written() - began {
         let disk = written();
         disk.cut_power_after(at);
-        recover(&disk).expect_err("the power is gone");
+        recover(&disk).expect_err("power loss should fail the recovery");
         check_whole(&disk.after_power_cut(), &format!("cut at byte {at}"));
         check_whole(&disk.after_kill(), &format!("kill at byte {at}"));
     }
 }
 
-/// A start completes an interrupted recovery, and may itself crash at any step.
+/// Startup completes an interrupted recovery, and may itself crash at any step.
 #[test]
 fn p59_a_start_finishes_a_recovery_that_was_cut_short() {
     let half = written();
     half.take_ops();
-    recover(&half).expect("it is recovered");
+    recover(&half).expect("recovery should succeed");
     let ops = half.take_ops();
     let is_named = |op: &super::disk::Op| matches!(op, super::disk::Op::Rename(_, to) if to.ends_with("recovered"));
-    let named = ops.iter().position(is_named).expect("the plan is named");
+    let named = ops.iter().position(is_named).expect("plan should be renamed into place");
     let cut_short = || {
         let disk = written();
         disk.take_ops();
-        // One step later the plan's name is durable.
+        // The rename is durable one step later.
         disk.fail_op(named + 2, io::ErrorKind::Other);
-        recover(&disk).expect_err("a step fails");
+        recover(&disk).expect_err("injected fault should fail the recovery");
         disk.after_power_cut()
     };
     let unfinished = survivor(&cut_short());
@@ -181,7 +182,7 @@ fn p59_a_start_finishes_a_recovery_that_was_cut_short() {
 
     let disk = cut_short();
     disk.take_ops();
-    drop(open(&disk).expect("it starts"));
+    drop(open(&disk).expect("log should open"));
     for at in 0..disk.take_ops().len() {
         let disk = cut_short();
         disk.take_ops();
@@ -207,27 +208,27 @@ fn looking_changes_nothing_and_a_running_replica_is_left_alone() {
     assert_eq!(looked_at.identity().cluster, bootstrap().cluster);
     assert!(!looked_at.is_recovered() && !looked_at.is_unfinished());
     assert!(looked_at.snapshots().list().expect("none").is_empty());
-    let error = open(&disk).map(drop).expect_err("it is looked at");
+    let error = open(&disk).map(drop).expect_err("inspection should hold the lock");
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     drop(looked_at);
     assert_eq!(disk.take_ops(), []);
     assert_eq!(files(&disk), found);
 
-    let (_running, _) = open(&disk).expect("nothing has changed");
-    let error = read(&disk).map(drop).expect_err("it runs");
+    let (_running, _) = open(&disk).expect("log should open");
+    let error = read(&disk).map(drop).expect_err("running replica should hold the lock");
     assert!(error.to_string().contains("in use by another"), "{error}");
 
     let empty = Arc::new(TestDisk::default());
-    assert!(read(&empty).expect("nothing is wrong").is_none());
+    assert!(read(&empty).expect("empty directory should be readable").is_none());
     assert!(empty.paths().is_empty());
 }
 
-/// The settings from before the recovery and those of the one replica that is left must open the directory. All others
-/// belong to another replica or cluster.
+/// Both the settings from before the recovery and those that list only the survivor must open the
+/// directory. Any other settings belong to a different replica or cluster.
 #[test]
 fn after_a_recovery_only_the_old_and_the_new_settings_open_the_directory() {
     let disk = written();
-    recover(&disk).expect("it is recovered");
+    recover(&disk).expect("recovery should succeed");
     let open_as =
         |bootstrap: &Bootstrap| Wal::open(disk.clone(), Path::new(DIR), small(), bootstrap);
     let left = Bootstrap {
@@ -241,7 +242,7 @@ fn after_a_recovery_only_the_old_and_the_new_settings_open_the_directory() {
         ..bootstrap()
     };
     for fits in [&bootstrap(), &left, &joined] {
-        let (_, recovered) = open_as(fits).expect("it is meant");
+        let (_, recovered) = open_as(fits).expect("settings should be accepted");
         assert_eq!(recovered.identity.cluster, NEW);
         assert_eq!(recovered.identity.initial_members, left.initial_members);
     }
@@ -269,17 +270,17 @@ fn after_a_recovery_only_the_old_and_the_new_settings_open_the_directory() {
         ),
     ];
     for (other, said) in others {
-        let error = open_as(&other).map(drop).expect_err("it is another's");
+        let error = open_as(&other).map(drop).expect_err("settings should be rejected");
         assert!(error.to_string().contains(said), "{error}");
     }
 }
 
-/// A recovered group can lose its majority again. The newer entries count, and the very first settings still open the
-/// directory.
+/// A recovered cluster can lose its majority again. The newer entries are kept, and the original
+/// settings still open the directory.
 #[test]
 fn a_recovered_replica_can_be_recovered_again() {
     let disk = written();
-    recover(&disk).expect("it is recovered");
+    recover(&disk).expect("recovery should succeed");
     let (mut wal, _) = open(&disk).expect("opens");
     wal.append(&[&write(15, 3, 10)]).expect("appends");
     drop(wal);
@@ -290,7 +291,7 @@ fn a_recovered_replica_can_be_recovered_again() {
     entries[1].position = Position::new(19, 11);
     again.write.hard_state.term = 11;
     let expected = again.write.clone();
-    survivor(&disk).rewrite(again).expect("it is recovered");
+    survivor(&disk).rewrite(again).expect("recovery should succeed");
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
     assert_eq!(recovered.identity.cluster, 0xc3);
     let all = [&history()[..], &[alone(), write(15, 3, 10), expected]].concat();
@@ -300,7 +301,7 @@ fn a_recovered_replica_can_be_recovered_again() {
 #[test]
 fn a_record_of_a_recovery_that_is_damaged_newer_or_anothers_is_refused() {
     let disk = written();
-    recover(&disk).expect("it is recovered");
+    recover(&disk).expect("recovery should succeed");
     let path = PathBuf::from(DIR).join("recovered");
     let sound = disk.bytes(&path);
     for at in 0..sound.len() {
@@ -308,12 +309,12 @@ fn a_record_of_a_recovery_that_is_damaged_newer_or_anothers_is_refused() {
         let mut rotten = sound.clone();
         rotten[at] ^= 0x55;
         image.set_bytes(&path, rotten);
-        let error = open(&image).map(drop).expect_err("it is refused");
+        let error = open(&image).map(drop).expect_err("plan should be rejected");
         assert!(
             matches!(error, OpenError::Damaged(_) | OpenError::OtherFormat { .. }),
             "byte {at}: {error}"
         );
-        let error = read(&image).map(drop).expect_err("it is refused");
+        let error = read(&image).map(drop).expect_err("plan should be rejected");
         let said = error.to_string();
         assert!(said.contains("recovered"), "byte {at}: {said}");
     }
@@ -322,15 +323,15 @@ fn a_record_of_a_recovery_that_is_damaged_newer_or_anothers_is_refused() {
     let checksum = crc32c::crc32c(&anothers[16..]);
     anothers[12..16].copy_from_slice(&checksum.to_le_bytes());
     disk.set_bytes(&path, anothers);
-    let error = open(&disk).map(drop).expect_err("it is refused");
+    let error = open(&disk).map(drop).expect_err("plan should be rejected");
     assert!(
         error.to_string().contains("another data directory"),
         "{error}"
     );
 }
 
-/// The newest batch can be lost to damage before a marker confirms it. The recovery can't be completed then, and the
-/// error must say so.
+/// Corruption can destroy the newest batch before a checkpoint covers it. The recovery then cannot
+/// be completed, and the error must report that.
 #[test]
 fn a_recovery_whose_log_is_gone_is_damage() {
     let recovered = written();
@@ -339,20 +340,21 @@ fn a_recovery_whose_log_is_gone_is_damage() {
     let disk = Arc::new(TestDisk::default());
     drop(open(&disk).expect("opens"));
     let path = Path::new(DIR).join("recovered");
-    drop(crate::Disk::create(&*disk, &path).expect("it can be made"));
+    drop(crate::Disk::create(&*disk, &path).expect("file should be created"));
     disk.set_bytes(&path, plan);
     let error = open(&disk)
         .map(drop)
-        .expect_err("nothing is there to go on from");
+        .expect_err("plan without its log should be rejected");
     assert!(matches!(error, OpenError::Damaged(_)), "{error}");
     assert!(error.to_string().contains("recovered"), "{error}");
 }
 
-/// Nothing would show that such a write is in the log, so each start would repeat it over newer entries.
+/// Startup could not detect that such a write is already in the log, and would repeat it over newer
+/// entries.
 #[test]
 fn p59_a_recovery_that_writes_no_entry_is_damage() {
     let disk = written();
-    recover(&disk).expect("it is recovered");
+    recover(&disk).expect("recovery should succeed");
     let identity = survivor(&disk).identity();
     let plan = Plan {
         cluster: NEW,
@@ -367,19 +369,19 @@ fn p59_a_recovery_that_writes_no_entry_is_damage() {
         },
     };
     plan.store(&*disk, Path::new(DIR), &identity)
-        .expect("there is room");
+        .expect("plan should be stored");
     let Err(OpenError::Damaged(damage)) = open(&disk) else {
-        panic!("it opened");
+        panic!("expected a corruption error");
     };
     assert!(damage.to_string().contains("without entries"), "{damage}");
 }
 
-/// A recovery may build on a snapshot that was received a moment before the process was killed.
+/// A recovery may depend on a snapshot that was received just before the process was killed.
 #[test]
 fn snapshots_that_are_found_are_there_after_a_power_cut() {
     let disk = written();
     let found = Path::new(DIR).join("snapshots/found.snapshot");
-    disk.create(&found).expect("memory takes it");
-    recover(&disk).expect("it recovers");
+    disk.create(&found).expect("file should be created");
+    recover(&disk).expect("recovery should succeed");
     assert!(disk.after_power_cut().paths().contains(&found));
 }

@@ -114,7 +114,7 @@ fn open_log_detects_lost_files() {
     ];
     for fault in faults {
         let (disk, wal) = finished(&[write(1, 1, 1)]);
-        wal.check_files().expect("the files are intact");
+        wal.check_files().expect("files should be intact");
         fault(&disk);
         assert!(matches!(wal.check_files(), Err(ReadError::Damaged(_))));
     }

@@ -1,4 +1,4 @@
-//! Skips a test for which this machine lacks something, and reports that.
+//! Reports tests that are skipped because the host lacks a prerequisite.
 
 use std::io::{self, Write};
 use std::thread;

@@ -1,4 +1,4 @@
-//! Received snapshots: whole and of one content, or not there.
+//! Tests that a received snapshot only becomes visible if it is complete and consistent.
 
 use std::io::Read;
 
@@ -37,7 +37,7 @@ impl Receiver {
     fn received(&self) -> Option<Vec<u8>> {
         let mut stream = self.storage.snapshots().open(AT).ok()?;
         let mut read = Vec::new();
-        stream.read_to_end(&mut read).expect("memory is read");
+        stream.read_to_end(&mut read).expect("reading from memory should succeed");
         Some(read)
     }
 }
@@ -45,7 +45,7 @@ impl Receiver {
 fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
     match store.run::<Nothing>(FileWork::Piece(from, piece.into())) {
         EngineInput::PieceStored(stored) => stored.reply.outcome,
-        _ => panic!("a piece was to be stored"),
+        _ => panic!("expected the result of storing a chunk"),
     }
 }
 
@@ -53,19 +53,19 @@ fn whole(state: &str) -> Vec<u8> {
     let (mut stream, view) = (Vec::new(), state.as_bytes().to_vec());
     let sessions = Bytes::new();
     let written = FullSnapshot { sessions, view }.write_to(&mut stream);
-    written.expect("memory takes it");
+    written.expect("writing to memory should succeed");
     stream
 }
 
 fn kept(stream: &[u8]) -> Content {
-    let trailer = stream.last_chunk().expect("it has a trailer");
+    let trailer = stream.last_chunk().expect("stream should have a trailer");
     Content::Stored {
         length: stream.len() as u64,
         checksum: u32::from_le_bytes(*trailer),
     }
 }
 
-/// The bytes of `stream` in `range`, as a piece of `content`.
+/// Returns `stream[range]` as a chunk of `content`.
 fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
     InstallSnapshot {
         number: 1,
@@ -145,7 +145,7 @@ fn contents_of_one_position_are_never_put_together() {
             LEADER,
             piece(Content::Streamed(1), &two, 9..two.len()),
         ),
-        ("of other members", LEADER, with_other_members),
+        ("other membership", LEADER, with_other_members),
     ] {
         let mut receiver = Receiver::new();
         receiver.take(LEADER, piece(kept(&one), &one, 0..9));
@@ -153,26 +153,26 @@ fn contents_of_one_position_are_never_put_together() {
         assert_eq!(
             outcome,
             SnapshotOutcome::Stored(0),
-            "{what}: it has nothing of it"
+            "{what}: the second snapshot should be empty"
         );
         let rest = piece(kept(&one), &one, 9..one.len());
         let outcome = receiver.take(LEADER, question(&rest));
         assert_eq!(
             outcome,
             SnapshotOutcome::Stored(9),
-            "{what}: what it has stays"
+            "{what}: the first snapshot should be kept"
         );
         let outcome = receiver.take(from, question(&other));
         assert_eq!(
             outcome,
             SnapshotOutcome::Stored(0),
-            "{what}: it begins anew"
+            "{what}: the second snapshot should start"
         );
         let outcome = receiver.take(LEADER, rest);
         assert_eq!(
             outcome,
             SnapshotOutcome::Stored(0),
-            "{what}: the first is gone"
+            "{what}: the first snapshot should be discarded"
         );
         assert_eq!(receiver.received(), None);
     }
@@ -215,6 +215,6 @@ fn pieces_that_cannot_be_are_refused() {
     assert_eq!(
         outcome,
         SnapshotOutcome::Stored(9),
-        "nothing is reserved for it"
+        "no space should be reserved for the announced length"
     );
 }

@@ -1,4 +1,4 @@
-//! A leader sends a snapshot of 9@1, which has two pieces of four bytes, to one follower.
+//! Tests in which a leader sends a snapshot at 9@1, in two chunks of four bytes, to one follower.
 
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
@@ -17,13 +17,13 @@ const STATE: &[u8] = b"thestate";
 struct Leader {
     sender: SnapshotSender,
     now: u64,
-    /// The least index of a snapshot that serves the follower.
+    /// The minimum snapshot index that the follower needs.
     needs: Option<u64>,
-    /// The pieces that the sender wants to be read.
+    /// The offsets of the chunks that the sender has requested.
     wanted: Option<Receiver<u64>>,
-    /// How often a piece was read.
+    /// The number of chunks read.
     reads: usize,
-    /// The newest number that was sent.
+    /// The number of the last message sent.
     number: u64,
 }
 
@@ -39,16 +39,16 @@ impl Leader {
         }
     }
 
-    /// The leader has found the snapshot, and has asked the follower about it.
+    /// Returns a leader that has found the snapshot and probed the follower.
     fn sending() -> Self {
         let mut leader = Self::new(None);
         assert_eq!(leader.run(), "find 9");
         leader.find(9);
-        assert_eq!(leader.run(), "how much?");
+        assert_eq!(leader.run(), "probe");
         leader
     }
 
-    /// Does what is due, reads the pieces that are wanted, and returns what is sent.
+    /// Runs the sender, reads any requested chunk, and returns a description of the outputs.
     fn run(&mut self) -> String {
         let follower = Follower {
             id: FOLLOWER,
@@ -74,8 +74,8 @@ impl Leader {
             Sending::Send(_, piece) => {
                 self.number = piece.number;
                 match piece.data.is_empty() {
-                    true => "how much?".into(),
-                    false => format!("piece at {}", piece.offset),
+                    true => "probe".into(),
+                    false => format!("chunk at {}", piece.offset),
                 }
             }
         });
@@ -99,7 +99,7 @@ impl Leader {
         sender.handle_reading(now, ELECTION, FOLLOWER, reading);
     }
 
-    /// The follower replies to the newest message.
+    /// Delivers the follower's reply to the last message.
     fn reply(&mut self, outcome: SnapshotOutcome) -> String {
         self.reply_to(self.number, outcome)
     }
@@ -127,10 +127,10 @@ fn label(index: u64) -> Label {
 fn p45_doubled_pieces() {
     let mut leader = Leader::sending();
     let question = leader.number;
-    assert_eq!(leader.reply(Stored(0)), "piece at 0");
-    assert_eq!(leader.reply_to(question, Stored(0)), "", "a second reply");
+    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    assert_eq!(leader.reply_to(question, Stored(0)), "", "a duplicate reply should be ignored");
     let first = leader.number;
-    assert_eq!(leader.reply(Stored(4)), "piece at 4");
+    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
     assert_eq!(leader.reply_to(first, Stored(4)), "");
     assert_eq!(leader.reply(Received), "");
     assert_eq!(leader.reply(Received), "");
@@ -145,71 +145,71 @@ fn p45_late_reply_of_an_earlier_snapshot() {
     leader.needs = Some(20);
     assert_eq!(leader.run_after(ELECTION), "find 20");
     leader.find(20);
-    assert_eq!(leader.run(), "how much?");
+    assert_eq!(leader.run(), "probe");
     assert_eq!(leader.reply_to(earlier, Received), "");
-    assert_eq!(leader.run_after(ELECTION), "how much?", "it is still sent");
+    assert_eq!(leader.run_after(ELECTION), "probe", "the transfer should continue");
 }
 
 #[test]
 fn p45_lost_piece_is_sent_again() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(0)), "piece at 0");
+    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     assert_eq!(leader.run_after(ELECTION - 1), "");
-    assert_eq!(leader.run_after(1), "how much?");
-    assert_eq!(leader.reply(Stored(0)), "piece at 0");
-    assert_eq!(leader.reads, 1, "a view can't be read backwards");
+    assert_eq!(leader.run_after(1), "probe");
+    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    assert_eq!(leader.reads, 1, "a view cannot be read backwards");
 }
 
-/// A copy of a piece would delay the next one even more.
+/// Resending a chunk would delay the next one even further.
 #[test]
 fn p53_slow_link_gets_each_piece_once() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(0)), "piece at 0");
+    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     for _ in 0..20 {
-        assert_eq!(leader.run_after(ELECTION), "how much?");
+        assert_eq!(leader.run_after(ELECTION), "probe");
     }
     let first = leader.number;
-    assert_eq!(leader.reply(Stored(4)), "piece at 4");
+    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
     for _ in 0..20 {
-        assert_eq!(leader.reply_to(first, Stored(4)), "", "to a question");
+        assert_eq!(leader.reply_to(first, Stored(4)), "", "replies to old probes should be ignored");
     }
 }
 
 #[test]
 fn p45_snapshot_continues_an_interrupted_one() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(4)), "piece at 4");
+    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
 }
 
 #[test]
 fn p45_receiver_has_lost_its_pieces() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(4)), "piece at 4");
-    assert_eq!(leader.reply(Stored(0)), "piece at 0");
-    assert_eq!(leader.reply(Stored(4)), "piece at 4");
+    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
+    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
 }
 
-/// The leader first probes its log again.
+/// After the restart, the leader first probes the follower's log again.
 #[test]
 fn p45_receiver_restarts_in_the_middle() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(0)), "piece at 0");
+    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     leader.needs = None;
     assert_eq!(leader.run_after(5 * ELECTION), "");
     leader.needs = Some(9);
-    assert_eq!(leader.run(), "how much?", "of the same snapshot");
-    assert_eq!(leader.reply(Stored(4)), "piece at 4");
+    assert_eq!(leader.run(), "probe", "the same snapshot should be resumed");
+    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
 }
 
-/// A view costs its state machine something.
+/// Keeping a view open is expensive for the state machine.
 #[test]
 fn p45_snapshot_without_replies_is_given_up() {
     let mut leader = Leader::sending();
-    // A leader leaves out those without contact.
+    // The leader omits followers that are unreachable.
     leader.needs = None;
     assert_eq!(leader.run_after(KEPT - 1), "");
     let is_over = |leader: &Leader| {
-        let wanted = leader.wanted.as_ref().expect("it was found");
+        let wanted = leader.wanted.as_ref().expect("snapshot should have been found");
         wanted.try_recv() == Err(TryRecvError::Disconnected)
     };
     assert!(!is_over(&leader));
@@ -250,7 +250,7 @@ fn a_snapshot_that_cannot_be_read_is_not_started_again_at_once() {
     assert_eq!(leader.run_after(1), "find 9");
 }
 
-/// After it the follower would need another one.
+/// The follower would need a second snapshot afterwards.
 #[test]
 fn a_snapshot_from_before_the_log_is_not_sent_on() {
     let mut leader = Leader::sending();
@@ -264,8 +264,8 @@ fn pieces_leave_at_the_stated_rate() {
     leader.run();
     leader.find(9);
     leader.run();
-    assert_eq!(leader.reply(Stored(0)), "piece at 0");
+    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     assert_eq!(leader.reply(Stored(4)), "", "four bytes take two seconds");
     assert_eq!(leader.sender.deadline(), 2 * SECOND);
-    assert_eq!(leader.run_after(2 * SECOND), "piece at 4");
+    assert_eq!(leader.run_after(2 * SECOND), "chunk at 4");
 }

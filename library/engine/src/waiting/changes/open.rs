@@ -1,7 +1,8 @@
-//! One change of members, from request to completion.
+//! The state machine of one membership change.
 //!
-//! It is made once its own entry is seen to be committed: that the members look like it proves nothing (rule 9). Then it may wait
-//! until those who were added as voters vote. The leader sees to that.
+//! A change only succeeds once its own entry is committed. A matching membership is not enough,
+//! because another request may have produced it. The request may then wait until the leader has
+//! promoted the new voters.
 
 use std::time::Duration;
 
@@ -15,43 +16,44 @@ use crate::error::MembersError;
 use crate::pending::Wait;
 use crate::{RETRY, after};
 
-/// A step is proposed for the last time so long before the end, so that its answer comes in time.
+/// The margin between the last attempt and the deadline, which leaves time for the response.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// A change that has not ended.
+/// A pending membership change.
 pub struct Open {
     request: ChangeRequest,
     step: Step,
     stage: Stage,
     last_attempt: u64,
-    /// Why the step still waits.
+    /// The reason why the current step has not succeeded yet.
     reason: MembersError,
 }
 
-/// The part of the change that is proposed.
+/// The part of the change that is being proposed.
 #[derive(Clone, Copy, PartialEq)]
 enum Step {
     Change,
-    /// Votes for who was added as a voter. The leader gives them by itself; it is asked once, for what is missing.
+    /// The promotion of new voters. The leader does this automatically, so it is only proposed
+    /// once, to learn the reason for a delay.
     Votes,
 }
 
 enum Stage {
-    /// To be proposed, not before this time.
+    /// To be proposed at or after this time.
     Waiting(u64),
-    /// Sent under this number to the leader of `term`, when the entries up to `committed` were known.
+    /// Sent with this number to the leader of `term`, when the local commit index was `committed`.
     Sent {
         number: u64,
         term: u64,
         committed: u64,
     },
-    /// In the log.
+    /// Appended to the local log.
     Placed(Position),
     Committed,
 }
 
 impl Open {
-    /// It ends within its time.
+    /// Creates a pending change from a request.
     pub fn new(now: Now, request: ChangeRequest) -> Self {
         Self {
             last_attempt: after(now, request.within - ANSWER.min(request.within / 8)),
@@ -62,7 +64,7 @@ impl Open {
         }
     }
 
-    /// When a step is to be proposed; `u64::MAX` for never.
+    /// Returns when the step should be proposed, or `u64::MAX` for never.
     pub fn send_at(&self) -> u64 {
         match self.stage {
             Stage::Waiting(at) => at,
@@ -70,17 +72,17 @@ impl Open {
         }
     }
 
-    /// Whether the step was proposed under this number, and is not in the log yet.
+    /// Returns whether the step was proposed with this number, and is not in the log yet.
     pub fn is_sent_as(&self, number: u64) -> bool {
         matches!(self.stage, Stage::Sent { number: sent, .. } if sent == number)
     }
 
-    /// Whether its time is over.
+    /// Returns whether the request has timed out.
     pub fn is_over(&self) -> bool {
         self.request.answer.is_over()
     }
 
-    /// Returns the step, to be proposed under this number.
+    /// Returns the proposal for the current step, and records that it is sent with this number.
     pub fn attempt(&mut self, number: u64, raft: &Raft) -> Proposal {
         let (term, committed, members) = (raft.term(), raft.committed(), raft.membership());
         self.stage = Stage::Sent {
@@ -103,7 +105,7 @@ impl Open {
         }
     }
 
-    /// Notes the position of the step, if this is its entry.
+    /// Records the position of the step, if this is its entry.
     pub fn appended(&mut self, entry: &Entry) {
         let Stage::Sent { number, term, .. } = self.stage else {
             return;
@@ -115,7 +117,7 @@ impl Open {
         }
     }
 
-    /// The step was refused. An error is the end.
+    /// Handles a rejection of the step. Returns an error if the request has failed permanently.
     pub fn refused(
         &mut self,
         now: Now,
@@ -131,13 +133,13 @@ impl Open {
         }
     }
 
-    /// How it ended, if it has.
+    /// Returns the outcome, if it is known.
     pub fn outcome(&mut self, now: Now, raft: &Raft) -> Option<Result<Membership, MembersError>> {
         match self.stage.fate(raft) {
             Fate::Open => {}
             Fate::Committed => self.stage = Stage::Committed,
             Fate::Lost => self.try_again(now),
-            // The membership shows whether a new member votes.
+            // The membership itself shows whether a new member has been promoted.
             Fate::Unknown if self.is_made() => {}
             Fate::Unknown => return Some(Err(MembersError::Unknown)),
         }
@@ -154,13 +156,13 @@ impl Open {
         None
     }
 
-    /// Answers the user with this outcome.
+    /// Answers the caller with this outcome.
     pub fn end(self, outcome: Result<Membership, MembersError>, ended: &mut EndedWaits) {
         ended.add(move || self.request.answer.send(outcome));
     }
 
-    /// Ends the change, because the replica stops. If it stops because it has `left` the group, a request to remove just this
-    /// replica has succeeded.
+    /// Completes the request because the replica is stopping. If it has `left` the cluster, a
+    /// request to remove only this replica has succeeded.
     pub fn stop(self, left: Option<&Raft>, error: &MembersError, ended: &mut EndedWaits) {
         let is_asked = |us| self.request.changes == [Change::Remove(us)];
         let left = left.filter(|raft| is_asked(raft.config().id));
@@ -172,7 +174,7 @@ impl Open {
         self.end(outcome, ended);
     }
 
-    /// The step is made, and no change is under way.
+    /// Continues after a step is committed and no other change is in progress.
     fn go_on(&mut self, members: &Membership) -> Option<Result<Membership, MembersError>> {
         let mut laggards = self.request.laggards(members);
         if laggards.is_empty() {
@@ -196,7 +198,7 @@ impl Open {
         self.stage = Stage::Waiting(if is_in_time { at } else { u64::MAX });
     }
 
-    /// The error that a refusal stands for, and whether another attempt may succeed.
+    /// Returns the error for a rejection, and whether a retry may succeed.
     fn why(&self, refusal: Refusal) -> (MembersError, bool) {
         match refusal {
             Refusal::NoLeader | Refusal::Transferring | Refusal::PrefixInUse => {
@@ -214,17 +216,18 @@ impl Open {
                 let may_pass = self.is_made() && may_pass(&error);
                 (MembersError::Refused(error), may_pass)
             }
-            // A refusal that this version does not know promises nothing.
+            // An unrecognized rejection does not guarantee that nothing was changed.
             _ => (MembersError::Unknown, self.is_made()),
         }
     }
 
-    /// Whether the change itself is committed, and only the votes of new members are waited for.
+    /// Returns whether the change is committed, and only the promotion of new voters is
+    /// outstanding.
     fn is_made(&self) -> bool {
         self.step == Step::Votes
     }
 
-    /// The error if the change ends now.
+    /// Returns the error to report if the request ends now.
     fn ending(&self, members: &Membership) -> MembersError {
         match (&self.stage, self.step, self.reason.clone()) {
             (Stage::Waiting(_), Step::Change, reason) => reason,
@@ -237,13 +240,14 @@ impl Open {
     }
 }
 
-/// Whether it is about something that changes by itself.
+/// Returns whether the error is transient.
 fn may_pass(error: &ChangeError) -> bool {
     use ChangeError::{Lags, NoQuorum, NobodyToLead};
     matches!(error, Lags(..) | NoQuorum(_) | NobodyToLead)
 }
 
-/// The membership without this replica. A replica that has left is not sent it, but knows the one before.
+/// Returns the membership without this replica. A removed replica never receives it, so it is
+/// derived from the previous one.
 fn without_us(raft: &Raft) -> Membership {
     let mut members = raft.membership().leave_joint();
     let us = raft.config().id;
@@ -251,18 +255,20 @@ fn without_us(raft: &Raft) -> Membership {
     members
 }
 
-/// The fate of a step, as the log tells it.
+/// The outcome of a step according to the log.
 enum Fate {
     Open,
     Committed,
-    /// It never will be committed: another entry is in its place, or one of a later term before it.
+    /// It can never commit, because another entry has replaced it or an entry of a later term
+    /// precedes it.
     Lost,
-    /// A snapshot may be in its place.
+    /// A snapshot may cover its entry.
     Unknown,
 }
 
 impl Stage {
-    /// Terms never fall along a log. So a committed entry of a later term ends all hope for a step that hasn't come before it.
+    /// Terms never decrease along the log, so once an entry of a later term is committed, a step
+    /// that does not precede it is lost.
     fn fate(&self, raft: &Raft) -> Fate {
         match *self {
             Self::Waiting(_) | Self::Committed => Fate::Open,

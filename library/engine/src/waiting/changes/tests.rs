@@ -6,7 +6,7 @@ use crate::waiting::deadlines::Deadlines;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// A replica alone in its group, and who waits there.
+/// A single-replica cluster and its pending changes.
 struct Alone {
     raft: RecordedRaft,
     now: Now,
@@ -16,7 +16,7 @@ struct Alone {
 }
 
 impl Alone {
-    /// It leads, and its first entry is not flushed.
+    /// Creates a leader whose first entry is not synced yet.
     fn new() -> Self {
         let initial_members = vec![Member::voter(1, "one")];
         let identity = Identity {
@@ -35,7 +35,7 @@ impl Alone {
             ..Restored::default()
         };
         let config = Config::new(&identity);
-        let raft = Raft::new(config, restored, Now::default()).expect("the timing works");
+        let raft = Raft::new(config, restored, Now::default()).expect("config should be valid");
         let mut alone = Self {
             raft: RecordedRaft::new(raft),
             now: Now::default(),
@@ -49,7 +49,7 @@ impl Alone {
         alone
     }
 
-    /// Flushes what is written next.
+    /// Completes the next write.
     fn flush(&mut self) {
         if let Some(write) = self.raft.outputs(self.now).write {
             let write = write.number;
@@ -72,7 +72,7 @@ impl Alone {
         pending
     }
 
-    /// Does what a replica does about changes whenever something happens.
+    /// Runs one round of the engine's handling of membership changes.
     fn work(&mut self) {
         let answers = self.ask();
         self.hear(answers);
@@ -96,13 +96,13 @@ impl Alone {
     }
 }
 
-/// Also where each answer takes a third of a second.
+/// This also holds if each response takes a third of a second.
 #[test]
 fn a_change_waits_for_the_one_before_and_says_so_when_its_time_is_over() {
     let mut alone = Alone::new();
     let pending = alone.change(Change::SetPriority(ReplicaId(1), 7));
     while alone.now.monotonic < 8 * SECOND {
-        assert!(!pending.is_ready(), "it is tried until the end");
+        assert!(!pending.is_ready(), "the change should be retried until the deadline");
         let answers = alone.ask();
         alone.now.monotonic += SECOND / 3;
         alone.hear(Vec::new());
@@ -110,15 +110,16 @@ fn a_change_waits_for_the_one_before_and_says_so_when_its_time_is_over() {
     }
     let error = pending
         .wait()
-        .expect_err("the first entry is not committed");
+        .expect_err("change should time out");
     assert_eq!(error, MembersError::UnderWay);
     let text =
-        "another change of members is still under way; nothing was changed, try again after it";
+        "another membership change is still in progress; nothing was changed, retry when it has \
+         finished";
     assert_eq!(error.to_string(), text);
     assert_eq!(alone.raft.membership().version, 1);
 }
 
-/// Otherwise the replica would be woken without a pause until there is a leader.
+/// Otherwise, the replica would busy-loop until a leader is elected.
 #[test]
 fn without_a_leader_nobody_is_woken_to_try_again() {
     let mut alone = Alone::new();
@@ -126,7 +127,7 @@ fn without_a_leader_nobody_is_woken_to_try_again() {
     alone.work();
     assert!(alone.changes.send_at(&alone.raft) < SECOND);
     let config = alone.raft.config().clone();
-    let leaderless = Raft::new(config, Restored::default(), alone.now).expect("the timing works");
+    let leaderless = Raft::new(config, Restored::default(), alone.now).expect("config should be valid");
     assert_eq!(alone.changes.send_at(&leaderless), u64::MAX);
 }
 
