@@ -1,5 +1,5 @@
-# Starts three members, for programs that use them while members are killed. Scripts in .ci read this. $kind is ours, etcd, or witness:
-# then one of our three is a witness.
+# Starts a three-member cluster for tests that kill members. Sourced by scripts in .ci. $kind is
+# ours, etcd, or witness (our cluster with one witness).
 
 ours=${LITTLE_RAFT:-target/release/little-raft}
 [ -n "${LITTLE_RAFT:-}" ] || cargo build -q --release
@@ -7,7 +7,7 @@ etcd=$(.ci/install-etcd)
 
 dir=$(mktemp -d)
 declare -A members servers peers
-# Without bash's word that a job was killed.
+# Kills processes and suppresses bash's job messages.
 end() { { kill -9 "$@"; wait "$@"; } 2>/dev/null || true; }
 trap 'end "${members[@]}" "${servers[@]}"; rm -rf "$dir"' EXIT
 fail() {
@@ -40,7 +40,7 @@ start_member() {
 }
 for endpoint in "${!peers[@]}"; do start_member "$endpoint"; done
 
-# Kills the leader, and starts it again at once. Fails if there is none.
+# Kills the leader and restarts it immediately. Fails if there is no leader.
 kill_leader() {
   local leader
   leader=$(etcdctl endpoint status 2>/dev/null | awk -F', ' '$5 == "true" { print $1 }') || true
@@ -49,18 +49,19 @@ kill_leader() {
   start_member "$leader"
 }
 
-# kill_leaders_until_end PID: every ten seconds, until this process ends.
+# kill_leaders_until_end PID: kills the leader every ten seconds until PID exits.
 kill_leaders_until_end() {
   while ! timeout 10 tail --pid "$1" -f /dev/null; do kill_leader || true; done
 }
 
-# kill_in_turn_until_end PID COMMAND...: kills the next member every ten seconds, until this process ends. The member stays dead for five
-# seconds, and COMMAND must work without it. $dir/killed lists the members that were killed.
+# kill_in_turn_until_end PID COMMAND...: kills the next member every ten seconds until PID exits.
+# The member stays down for five seconds, during which COMMAND must succeed. $dir/killed lists the
+# killed members.
 kill_in_turn_until_end() {
   local all=("${!peers[@]}") turn=0 victim pause
   while ! timeout 5 tail --pid "$1" -f /dev/null; do
     victim=${all[turn++ % 3]}
-    kill -0 "${members[$victim]}" || fail "$victim has ended by itself"
+    kill -0 "${members[$victim]}" || fail "$victim exited unexpectedly"
     end "${members[$victim]}"
     sleep 5 &
     pause=$!
@@ -78,11 +79,11 @@ start_server() {
   servers[${1##*/}]=$!
 }
 
-# until_works SECONDS COMMAND...: much fails while there is no leader.
+# until_works SECONDS COMMAND...: retries COMMAND, which may fail while there is no leader.
 until_works() {
   local end=$((SECONDS + $1))
   until "${@:2}" &>>"$dir/tries.log"; do
-    [ $SECONDS -lt $end ] || fail "this has not worked for $1 s: ${*:2}"
+    [ $SECONDS -lt $end ] || fail "still failing after $1 s: ${*:2}"
     sleep 0.2
   done
 }

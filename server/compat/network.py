@@ -1,4 +1,4 @@
-"""Hosts of our own: a network namespace each, on a bridge that nothing else reaches."""
+"""Simulated hosts, each in its own network namespace on an isolated bridge."""
 
 import os
 import signal
@@ -10,7 +10,7 @@ def run(*command):
 
 
 class Host:
-    """A machine with one address. What runs there ends with it."""
+    """A host with one address. Its processes are killed with it."""
 
     def __init__(self, name, address):
         self.name = name
@@ -37,7 +37,9 @@ class Host:
         run("ip", "-n", Network.NAMESPACE, "link", "set", self.name, "up")
 
     def die(self):
-        """All of it at once: the network first, so that nobody hears the end of its connections."""
+        """Simulates a host failure. The link goes down first, so that peers do not see the
+        connections close.
+        """
         self.cut_off()
         while processes := run("ip", "netns", "pids", self.namespace).split():
             for process in processes:

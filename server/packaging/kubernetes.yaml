@@ -1,11 +1,11 @@
-# Three members of Little Raft, each with a volume of its own. docs/how-to/install.md says how to use this.
+# A three-member Little Raft cluster with one volume per member. See docs/how-to/install.md.
 apiVersion: v1
 kind: Service
 metadata:
   name: little-raft
   labels: {app: little-raft}
 spec:
-  # For clients: http://little-raft:2379
+  # The client endpoint: http://little-raft:2379
   selector: {app: little-raft}
   ports:
     - {name: client, port: 2379}
@@ -16,7 +16,7 @@ metadata:
   name: little-raft-peers
   labels: {app: little-raft}
 spec:
-  # Gives each member a name of its own. They need the names before they are ready.
+  # A headless service gives each member a DNS name, which must resolve before the member is ready.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: little-raft}
@@ -42,7 +42,7 @@ metadata:
 spec:
   serviceName: little-raft-peers
   replicas: 3
-  # The first needs the second to become ready.
+  # Start all pods at once, because no member becomes ready without a quorum.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: little-raft}
@@ -51,7 +51,7 @@ spec:
       labels: {app: little-raft}
     spec:
       automountServiceAccountToken: false
-      # The variables that it sets for each service look like misspelt settings.
+      # The injected service variables would be mistaken for misspelled settings.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -89,7 +89,7 @@ spec:
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
-          # It is answered while a member still reads its data, however long that takes.
+          # /livez responds during startup, however long the member takes to load its data.
           livenessProbe:
             httpGet: {path: /livez, port: client}
             timeoutSeconds: 5

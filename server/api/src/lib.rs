@@ -1,5 +1,6 @@
-//! The messages and services of etcd's API, and those of our own. The code is generated from the files in `proto`;
-//! `server/server/tests/program/generated.rs` writes it.
+//! Messages and services of the etcd API and of Little Raft's extensions.
+//!
+//! The code is generated from the files in `proto` by `server/server/tests/program/generated.rs`.
 #![allow(missing_docs, clippy::all, rust_2018_idioms)] // generated; documented in the .proto files
 
 use std::sync::LazyLock;
@@ -7,7 +8,7 @@ use std::sync::LazyLock;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 
-/// A key with its value.
+/// Key-value pairs and events.
 pub mod mvccpb {
     include!("generated/mvccpb.rs");
 }
@@ -17,49 +18,50 @@ pub mod etcdserverpb {
     include!("generated/etcdserverpb.rs");
 }
 
-/// Rights to keys.
+/// Permission types.
 pub mod authpb {
     include!("generated/authpb.rs");
 }
 
-/// etcd's locks.
+/// The etcd lock service.
 pub mod lock {
     include!("generated/v3lockpb.rs");
 }
 
-/// etcd's elections among clients.
+/// The etcd election service.
 pub mod election {
     include!("generated/v3electionpb.rs");
 }
 
-/// Calls of our own.
+/// Little Raft's extensions to the API.
 pub mod group {
     include!("generated/little_raft_group.rs");
 }
 
-/// The health service of gRPC itself.
+/// The standard gRPC health service.
 pub mod health {
     include!("generated/grpc.health.v1.rs");
 }
 
-/// The version of etcd that clients see. Some require a minimum before they use a feature.
+/// The etcd version reported to clients. Some clients check it before using a feature.
 pub const ETCD_VERSION: &str = "3.7.0";
 
-/// The beginning of a witness's refusal. It means that nothing was done, and another member may be asked.
+/// The prefix of the error that a witness returns for data requests. The request was not applied
+/// and can be retried on another member.
 pub const NO_DATA: &str = "etcdserver: this member is a witness and has no data";
 
-/// The descriptions of all messages and services. They are read at the first use.
+/// The descriptors of all messages and services, parsed on first use.
 pub static SCHEMA: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let text = include_str!("generated/descriptors.json");
     let kind = DescriptorPool::global().get_message_by_name("google.protobuf.FileDescriptorSet");
-    let kind = kind.expect("descriptions are described by the library");
+    let kind = kind.expect("global pool should contain FileDescriptorSet");
     let files = DynamicMessage::deserialize(kind, &mut serde_json::Deserializer::from_str(text));
-    let files = files.expect("it is generated").encode_to_vec();
-    DescriptorPool::decode(&files[..]).expect("it is generated")
+    let files = files.expect("generated descriptors should be valid").encode_to_vec();
+    DescriptorPool::decode(&files[..]).expect("generated descriptors should be valid")
 });
 
-/// Codes messages as prost does, beginning with small buffers: most requests and answers are far smaller than the
-/// 8 KiB that tonic would take for each.
+/// A prost codec with small initial buffers. Most messages are much smaller than the 8 KiB that
+/// tonic allocates by default.
 pub struct SmallCodec<T, U>(std::marker::PhantomData<(T, U)>);
 
 fn buffers() -> tonic::codec::BufferSettings {

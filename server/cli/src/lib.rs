@@ -1,8 +1,10 @@
-//! The commands of `little-raft` that talk to running servers, and its demo. They know the servers only by their API.
+//! The client commands and the demo of `little-raft`. They access servers only through the public
+//! API.
 //!
-//! [`client`] has etcdctl's commands, and [`demo`] starts three servers and shows what they can do. [`page`] shows a running group to
-//! browsers. The rest is for all commands of the program: [`times`] and [`pem`] read what flags give, and [`progress`] shows how far
-//! long work is.
+//! [`client`] implements etcdctl's commands, [`demo`] runs a local three-replica cluster, and
+//! [`page`] collects the cluster state for the dashboard. The remaining modules are shared by all
+//! commands: [`times`] parses durations, [`pem`] reads certificates and keys, and [`progress`]
+//! displays progress bars.
 
 pub mod client;
 pub mod demo;

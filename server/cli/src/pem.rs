@@ -1,4 +1,4 @@
-//! Certificates and keys in files.
+//! Reads certificates and keys from PEM files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,24 +8,24 @@ use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
 };
 
-/// The error of a file that can't be read, or has nothing that is wanted.
+/// An error for a file that cannot be read or does not contain the expected items.
 #[derive(Debug, thiserror::Error)]
-#[error("can't read a certificate or key in {}: {reason}; give a PEM file", path.display())]
+#[error("cannot read a certificate or key from {}: {reason}; expected a PEM file", path.display())]
 pub struct FileError {
     path: PathBuf,
     reason: PemError,
 }
 
-/// Returns the certificates in a file.
+/// Reads the certificates in a PEM file.
 ///
 /// # Errors
-/// If the file can't be read, or has none.
+/// Returns an error if the file cannot be read or contains no certificates.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let all = CertificateDer::pem_file_iter(path);
     all_of(path, all.map_err(|reason| in_file(path, reason))?)
 }
 
-/// Returns all that was found in a file. It is an error if that is nothing: the file has something else then.
+/// Collects the items parsed from a file, treating an empty result as an error.
 fn all_of<T>(
     path: &Path,
     found: impl Iterator<Item = Result<T, PemError>>,
@@ -38,10 +38,10 @@ fn all_of<T>(
     all.map_err(|reason| in_file(path, reason))
 }
 
-/// Returns the lists of revoked certificates in a file, which has PEM text or a single list in DER.
+/// Reads certificate revocation lists (CRLs) from a PEM file, or a single CRL from a DER file.
 ///
 /// # Errors
-/// If the file can't be read, or has none.
+/// Returns an error if the file cannot be read or contains no CRLs.
 pub fn revoked(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, FileError> {
     let list = fs::read(path).map_err(|reason| in_file(path, PemError::Io(reason)))?;
     if !list.starts_with(b"-----BEGIN") {
@@ -51,10 +51,10 @@ pub fn revoked(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>
     all_of(path, lists)
 }
 
-/// Returns the key in a file.
+/// Reads the private key in a PEM file.
 ///
 /// # Errors
-/// If the file can't be read, or has none.
+/// Returns an error if the file cannot be read or contains no key.
 pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
     PrivateKeyDer::from_pem_file(path).map_err(|reason| in_file(path, reason))
 }

@@ -1,18 +1,18 @@
-//! Times in flags.
+//! Duration parsing for command-line flags.
 
 use std::time::Duration;
 
-/// Reads a time as etcdctl does: a bare number counts seconds.
+/// Parses a duration as etcdctl does, treating a bare number as seconds.
 ///
 /// # Errors
-/// If the text is no time; the error says how to write one.
+/// Returns a usage hint if `text` is not a valid duration.
 pub fn seconds(text: &str) -> Result<Duration, String> {
     let is_bare = text.ends_with(|c: char| c.is_ascii_digit());
     let time = duration(&format!("{text}{}", if is_bare { "s" } else { "" }));
-    time.ok_or_else(|| "write it like 500ms, 5s or 1m".into())
+    time.ok_or_else(|| "expected a duration such as 500ms, 5s or 1m".into())
 }
 
-/// Reads a time as Go does, like `1h30m` or `1.5s`.
+/// Parses a duration in Go's syntax, such as `1h30m` or `1.5s`.
 pub fn duration(text: &str) -> Option<Duration> {
     let in_number = |c: char| c.is_ascii_digit() || c == '.';
     let (mut rest, mut seconds) = (text, 0.0);

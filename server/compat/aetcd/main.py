@@ -1,4 +1,4 @@
-"""Drives a running cluster with the Python package aetcd. The arguments are the endpoints."""
+"""Tests a running cluster with the Python package aetcd. The arguments are the endpoints."""
 
 import asyncio
 import sys
@@ -14,11 +14,13 @@ async def main(endpoints):
     await one_holds_the_lock(endpoints)
     await next_candidate_leads(client)
     await lease_keeps_key(client)
-    print("aetcd: all answers as wanted")
+    print("aetcd: all checks passed")
 
 
 async def connect(endpoints):
-    """A client of the first endpoint that carries out a write. A client of aetcd knows one endpoint only."""
+    """Connects to the first endpoint that accepts a write. An aetcd client supports only one
+    endpoint.
+    """
     while True:
         for endpoint in endpoints:
             host, port = endpoint.split(":")
@@ -47,7 +49,9 @@ async def keys_and_transactions(client):
 
 
 async def watch_through_killed_leader(endpoints):
-    """Counts until another leader has taken over, and twenty further. The key's version numbers the events."""
+    """Increments a counter until a new leader is elected, and 20 more times. The key's version
+    numbers the events.
+    """
     client = await connect(endpoints)
     await client.put(b"aetcd/counter", b"")
     before = (await client.delete(b"aetcd/counter")).header
@@ -57,7 +61,7 @@ async def watch_through_killed_leader(endpoints):
     further = 0
     while further < 20:
         try:
-            # A put that failed may have been carried out. Then it is an event, too.
+            # A failed put may still have been applied, in which case it also produces an event.
             put = await client.put(b"aetcd/counter", str(further).encode())
             further += put.header.raft_term > before.raft_term
         except aetcd.ClientError:
@@ -68,11 +72,11 @@ async def watch_through_killed_leader(endpoints):
         await asyncio.sleep(0.02)
     assert seen == list(range(1, end.version + 1)), seen
     watch.cancel()
-    print("ok a watch lives through a killed leader")
+    print("ok a watch survives leader failover")
 
 
 async def append_versions(endpoints, revision, seen):
-    """Watches the counter from this revision on. Where a connection breaks, another member goes on."""
+    """Watches the counter from `revision`, resuming on another member if the connection breaks."""
     while True:
         client = await connect(endpoints)
         try:
@@ -84,7 +88,9 @@ async def append_versions(endpoints, revision, seen):
 
 
 async def one_holds_the_lock(endpoints):
-    """Three count together, reading and then writing: without a lock they would lose steps."""
+    """Three clients increment a counter with a read and a write, which would lose updates
+    without the lock.
+    """
 
     async def count():
         client = await connect(endpoints)
@@ -99,11 +105,13 @@ async def one_holds_the_lock(endpoints):
     await client.put(b"aetcd/total", b"0")
     await asyncio.gather(count(), count(), count())
     assert (await client.get(b"aetcd/total")).value == b"9"
-    print("ok one of several holds the lock")
+    print("ok the lock is exclusive")
 
 
 async def next_candidate_leads(client):
-    """The leader is who creates the key. When its lease ends, the next one may."""
+    """The client that creates the key is the leader. Once its lease ends, the next one can
+    create it.
+    """
 
     async def campaign(name):
         lease = await client.lease(5)
@@ -128,7 +136,7 @@ async def next_candidate_leads(client):
     assert elected
     assert (await client.get(b"aetcd/leader")).value == b"second"
     await lease.revoke()
-    print("ok the next candidate leads")
+    print("ok the next candidate is elected")
 
 
 async def lease_keeps_key(client):
@@ -140,7 +148,7 @@ async def lease_keeps_key(client):
     assert (await client.get(b"aetcd/session")).value == b"here"
     while await client.get(b"aetcd/session"):
         await asyncio.sleep(0.1)
-    print("ok a lease keeps a key alive, and lets it go")
+    print("ok a key is deleted only when its lease expires")
 
 
 asyncio.run(asyncio.wait_for(main(sys.argv[1:]), timeout=100))

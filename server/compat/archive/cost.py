@@ -1,5 +1,8 @@
-"""A cluster with an archive takes 1,000 writes a second for some minutes. One without does so for a minute before and after that: two cores
-are too few for both at once. Then both take as many writes as they can, in turn."""
+"""Measures the cost of archiving at 1,000 writes/s, and then at maximum throughput.
+
+The cluster without an archive runs for a minute before and after the one with an archive,
+because two cores cannot run both at once.
+"""
 
 import re
 import statistics
@@ -18,8 +21,8 @@ def size(scene):
 
 
 def keep_pace(name, cluster, minutes):
-    """Prints a row of the table, and returns the number of writes."""
-    busy = lambda: sum(it.processor_seconds() for it in cluster.members)
+    """Runs the workload, prints a table row and returns the number of writes."""
+    busy = lambda: sum(member.processor_seconds() for member in cluster.members)
     before, load = busy(), Load(cluster, RATE, clients=16)
     time.sleep(60 * minutes)
     load.end()
@@ -30,20 +33,20 @@ def keep_pace(name, cluster, minutes):
 
 
 def greatest_rate(cluster):
-    endpoints = ",".join(f"127.0.0.1:{it.port}" for it in cluster.members)
+    endpoints = ",".join(f"127.0.0.1:{member.port}" for member in cluster.members)
     said = subprocess.run([PROGRAM, "--endpoints", endpoints, "check", "perf", "--load=xl", "--duration=4s"], capture_output=True, text=True)
     return int(re.search(r"(\d+) writes/s", said.stdout)[1])
 
 
 with Scene() as scene:
     plain, archived = Cluster(scene, "plain"), Cluster(scene, "archived", URL)
-    print("| | writes a second | median | slowest hundredth | processor time of three members for a write |\n|---|---|---|---|---|")
+    print("| | writes/s | median | p99 | CPU time per write (all members) |\n|---|---|---|---|---|")
     keep_pace("without an archive, before", plain, 1)
     count = keep_pace("with an encrypted archive", archived, MINUTES)
     keep_pace("without an archive, after", plain, 1)
-    print(f"the archive has {size(scene):.1f} MB, {size(scene) * 1e6 / count:.0f} bytes a write", flush=True)
+    print(f"archive size: {size(scene):.1f} MB, {size(scene) * 1e6 / count:.0f} bytes per write", flush=True)
     assert count > 0.9 * RATE * 60 * MINUTES
     rounds = [(greatest_rate(plain), greatest_rate(archived)) for _ in range(ROUNDS)]
     ratios = sorted(with_it / without for without, with_it in rounds)
-    rates = [statistics.median(it) for it in zip(*rounds)]
-    print(f"at full speed: {rates[0]} and {rates[1]} writes a second; ratio {statistics.median(ratios):.2f} ({ratios[0]:.2f}-{ratios[-1]:.2f})")
+    rates = [statistics.median(column) for column in zip(*rounds)]
+    print(f"maximum throughput: {rates[0]} and {rates[1]} writes/s; ratio {statistics.median(ratios):.2f} ({ratios[0]:.2f}-{ratios[-1]:.2f})")

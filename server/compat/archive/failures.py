@@ -1,4 +1,6 @@
-"""The S3 server fails in each way. No write may fail, the status must tell of it, and the archive must go on by itself."""
+"""Injects each kind of S3 failure. No write may fail, the lag must be reported, and archiving
+must resume automatically.
+"""
 
 import json
 import os
@@ -11,7 +13,7 @@ URL = "s3://past/failures"
 
 
 def is_behind(cluster):
-    return cluster.writer().metric("little_raft_archive_behind_since_timestamp_seconds") > 0
+    return cluster.writer().metric("little_raft_archive_lagging_since_timestamp_seconds") > 0
 
 
 def has_all(scene, cluster):
@@ -24,16 +26,18 @@ def try_fault(scene, cluster, name, begin, end, is_told=True):
     begin()
     if is_told:
         until("the status", lambda: is_behind(cluster))
-    said = until("a warning", lambda: [it for it in cluster.writer().log.read_text()[len(before) :].splitlines() if "WARN" in it and "archive" in it])
+    said = until("a warning", lambda: [line for line in cluster.writer().log.read_text()[len(before) :].splitlines() if "WARN" in line and "archive" in line])
     end()
     load.end()
-    assert load.writes and not load.failures, f"{len(load.failures)} writes have failed: {load.failures[:3]}"
-    until("the archive to go on", lambda: has_all(scene, cluster) and not is_behind(cluster))
+    assert load.writes and not load.failures, f"{len(load.failures)} writes failed: {load.failures[:3]}"
+    until("archiving to resume", lambda: has_all(scene, cluster) and not is_behind(cluster))
     print(f"{name}: {len(load.writes)} writes, none failed\n    {said[0].split(': ', 1)[1]}", flush=True)
 
 
 def overflow_the_log(scene, cluster):
-    """The members keep 128 MiB of log. A key that is compared and not written makes the log grow, and not the store."""
+    """Overflows the 128 MiB of log that members retain. Comparing a key with a large value grows
+    the log but not the store.
+    """
     scene.store.kill()
     until("the status", lambda: is_behind(cluster))
     compare = {"key": encoded(b"none"), "target": "VALUE", "value": encoded(os.urandom(1_000_000))}
@@ -47,7 +51,7 @@ def start_store(scene):
 
 
 def check_gap(scene, cluster, lost):
-    kept = sum(it.stat().st_size for it in (scene.folder / cluster.members[0].name / "raft").glob("*.log"))
+    kept = sum(file.stat().st_size for file in (scene.folder / cluster.members[0].name / "raft").glob("*.log"))
     assert kept < 400_000_000, f"the log has {kept} bytes"
     assert "GAP" in scene.run("archive", "list", "--archive-url", URL).stdout
     refused = scene.run("snapshot", "restore", URL, "--dry-run", "--at", spelled(lost), check=False)
@@ -56,26 +60,26 @@ def check_gap(scene, cluster, lost):
 
 
 def try_credentials(scene, cluster):
-    """The members begin with wrong credentials, and are started again with the right ones."""
+    """Starts the members with wrong credentials, then restarts them with the right ones."""
     for variables, is_right in [({"AWS_SECRET_ACCESS_KEY": "wrong"}, False), ({}, True)]:
         for member in cluster.members:
             member.kill()
             member.start(**variables)
         until("a write", lambda: cluster.members[0].call("kv/put", {"key": encoded(b"credentials"), "value": encoded(str(is_right).encode())}))
         if not is_right:
-            until("advice", lambda: is_behind(cluster) and "are the credentials set, and right?" in cluster.writer().log.read_text())
-    until("the archive to go on", lambda: has_all(scene, cluster))
-    print("wrong credentials: writes go on, and the log gives advice")
+            until("advice", lambda: is_behind(cluster) and "check that the credentials are set and valid" in cluster.writer().log.read_text())
+    until("archiving to resume", lambda: has_all(scene, cluster))
+    print("wrong credentials: writes continue, and the log contains a hint")
 
 
 with Scene() as scene:
     cluster = Cluster(scene, "m", URL, ["--archive-max-lag=200ms"])
-    tell, during = lambda it: scene.store.process.send_signal(it), []
+    tell, during = lambda number: scene.store.process.send_signal(number), []
     try_fault(scene, cluster, "slow", lambda: tell(signal.SIGSTOP), lambda: tell(signal.SIGCONT))
     assert "GAP" not in scene.run("archive", "list", "--archive-url", URL).stdout
-    try_fault(scene, cluster, "offline for long", lambda: overflow_the_log(scene, cluster) or during.append(time.time()), lambda: start_store(scene))
+    try_fault(scene, cluster, "long outage", lambda: overflow_the_log(scene, cluster) or during.append(time.time()), lambda: start_store(scene))
     check_gap(scene, cluster, during[0])
-    # SeaweedFS does this to a bucket that is above its quota.
+    # SeaweedFS makes a bucket read-only when it exceeds its quota.
     read_only = lambda change: scene.shell(f"fs.configure -locationPrefix /buckets/past/ {change} -apply")
     try_fault(scene, cluster, "full", lambda: read_only("-readOnly"), lambda: read_only("-delete"))
     try_fault(scene, cluster, "no bucket", lambda: scene.shell("lock\ns3.bucket.delete -name past\nunlock"), scene.make_bucket, is_told=False)

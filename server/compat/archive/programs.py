@@ -1,4 +1,4 @@
-"""An S3 server, clusters that archive into it, and clients that write to them."""
+"""Test fixtures: an S3 server, clusters that archive to it, and a write workload."""
 
 import base64
 import contextlib
@@ -28,7 +28,7 @@ def until(what, holds, seconds=90):
         with contextlib.suppress(*FAILURES):
             if found := holds():
                 return found
-        assert time.monotonic() < end, f"waited in vain for {what}"
+        assert time.monotonic() < end, f"timed out waiting for {what}"
         time.sleep(0.05)
 
 
@@ -41,7 +41,7 @@ def encoded(data):
 
 
 class Process:
-    """A program that can be killed and started again. It ends with the scene."""
+    """A process that can be killed and restarted. It is killed when its scene exits."""
 
     def __init__(self, scene, name, command):
         self.command, self.log, self.environment = command, scene.folder / f"{name}.log", scene.environment
@@ -62,7 +62,7 @@ class Process:
 
 
 class Scene:
-    """A folder, and an S3 server with the bucket `past`."""
+    """A temporary directory and an S3 server with the bucket `past`."""
 
     def __enter__(self):
         self.temporary = tempfile.TemporaryDirectory()
@@ -84,10 +84,10 @@ class Scene:
         return self
 
     def __exit__(self, kind, *_):
-        for it in self.processes:
-            it.kill()
+        for process in self.processes:
+            process.kill()
             if kind:
-                print(f"--- {it.log.name}\n{it.log.read_text()[-2000:]}")
+                print(f"--- {process.log.name}\n{process.log.read_text()[-2000:]}")
         self.temporary.cleanup()
 
     def shell(self, command):
@@ -137,11 +137,11 @@ def call(connection, path, request):
 
 
 def pairs(answer):
-    return {it["key"]: (it["value"], int(it["version"])) for it in answer.get("kvs", [])}
+    return {kv["key"]: (kv["value"], int(kv["version"])) for kv in answer.get("kvs", [])}
 
 
 class Cluster:
-    """Three members. With `moment`, they are restored from the archive first."""
+    """Three members. If `moment` is given, they are first restored from the archive."""
 
     def __init__(self, scene, name, url=None, flags=(), moment=None):
         found, names = ports(6), [f"{name}{number}" for number in range(3)]
@@ -161,17 +161,17 @@ class Cluster:
             until("the first snapshot", lambda: self.writer().metric("little_raft_archive_last_snapshot_timestamp_seconds"))
 
     def writer(self):
-        return until("a writer", lambda: next((it for it in self.members if it.metric("little_raft_archive_is_writer")), None))
+        return until("a writer", lambda: next((member for member in self.members if member.metric("little_raft_archive_is_writer")), None))
 
 
 class Load:
-    """Clients that write values of 256 hexadecimal digits to 10,000 keys. They keep their pace, and never retry."""
+    """Clients that write 256-byte values to 10,000 keys at a fixed rate, without retries."""
 
     def __init__(self, cluster, rate, clients=8):
         self.cluster, self.pause, self.is_over = cluster, clients / rate, False
-        # For each acknowledged write: when it was sent, when it was acknowledged, and its revision.
+        # The send time, acknowledgment time and revision of each acknowledged write.
         self.writes, self.failures = [], []
-        self.threads = [threading.Thread(target=self.write, args=[it, clients], daemon=True) for it in range(clients)]
+        self.threads = [threading.Thread(target=self.write, args=[client, clients], daemon=True) for client in range(clients)]
         for thread in self.threads:
             thread.start()
 
@@ -181,7 +181,7 @@ class Load:
             try:
                 with member.connect() as connection:
                     while not self.is_over:
-                        # A client makes up for a delay of one second at most.
+                        # Catch up on at most one second of delay.
                         due = max(due + self.pause, time.time() - 1)
                         time.sleep(max(0, due - time.time()))
                         put = {"key": encoded(f"key/{next(numbers) % KEYS}".encode()), "value": encoded(os.urandom(128).hex().encode())}

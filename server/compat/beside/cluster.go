@@ -72,7 +72,7 @@ func (c *cluster) waitUntilItWrites(ctx context.Context) {
 	}
 }
 
-// Returns the end of each member's log.
+// lastWords returns the end of each member's log.
 func (c *cluster) lastWords() string {
 	var words strings.Builder
 	for _, m := range c.members {
@@ -103,7 +103,7 @@ func (m *member) kill() {
 	m.process.Wait()
 }
 
-// Connects as soon as the member listens, and to no other.
+// connect returns a client for this member only, once it is listening.
 func (m *member) connect(ctx context.Context, options ...func(*clientv3.Config)) *clientv3.Client {
 	until(ctx, func() bool {
 		connection, err := net.Dial("tcp", m.address)

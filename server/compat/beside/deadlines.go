@@ -14,8 +14,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Each deadline is a header that the connection hasn't seen before. The client repeats some calls whose connection ends, so its
-// connections count, too.
+// Each distinct deadline is a new header on the connection. The client silently retries some
+// requests after a connection loss, so reconnects are counted too.
 func differentDeadlines(ctx context.Context, c *cluster) []float64 {
 	var connections atomic.Int64
 	dial := func(_ context.Context, address string) (net.Conn, error) {
@@ -43,7 +43,8 @@ func differentDeadlines(ctx context.Context, c *cluster) []float64 {
 	return []float64{failed, float64(connections.Load() - 1)}
 }
 
-// Makes calls in many threads at once, each with a number of its own. Returns how many fail, and prints why the first does.
+// atOnce runs numbered requests concurrently. It returns the number of failures and prints the
+// first error.
 func atOnce(threads, each int, call func(n int) error) float64 {
 	var failed atomic.Int64
 	var all sync.WaitGroup
@@ -51,7 +52,7 @@ func atOnce(threads, each int, call func(n int) error) float64 {
 		all.Go(func() {
 			for n := range each {
 				if err := call(thread*each + n); err != nil && failed.Add(1) == 1 {
-					fmt.Fprintln(os.Stderr, "a call fails:", err)
+					fmt.Fprintln(os.Stderr, "request failed:", err)
 				}
 			}
 		})
@@ -60,15 +61,15 @@ func atOnce(threads, each int, call func(n int) error) float64 {
 	return float64(failed.Load())
 }
 
-// Writes that go on until they are stopped.
+// A background write workload.
 type writes struct {
-	// The newest revision that was confirmed.
+	// The latest acknowledged revision.
 	confirmed atomic.Int64
 	cancel    context.CancelFunc
 	all       sync.WaitGroup
 }
 
-// Lets each of the writers put its own keys, one after another: NUMBER/, for all numbers up to keys.
+// startWrites starts writers that cycle through the keys "0/" up to the given count.
 func startWrites(ctx context.Context, client *clientv3.Client, writers, keys int, value string) *writes {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &writes{cancel: cancel}

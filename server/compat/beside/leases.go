@@ -13,7 +13,7 @@ func leasesKeptAlive(ctx context.Context, c *cluster) []float64 {
 	defer client.Close()
 	keepAlive(ctx, client, 20, 3)
 	written := uint64(math.MaxUint64)
-	// Members that have just started compare their states once, which takes some entries.
+	// Newly started members compare their states once, which writes a few entries.
 	for range 2 {
 		before := raftIndex(ctx, client)
 		time.Sleep(5 * time.Second)
@@ -28,7 +28,7 @@ func leasesKeptAlive(ctx context.Context, c *cluster) []float64 {
 	return []float64{float64(written), float64(20 + count - len(left.Leases))}
 }
 
-// Grants leases, and lets the client keep them alive, all on one stream.
+// keepAlive grants leases and keeps them all alive on one stream.
 func keepAlive(ctx context.Context, client *clientv3.Client, count int, ttl int64) {
 	failed := atOnce(20, count/20, func(int) error {
 		lease, err := client.Grant(ctx, ttl)
@@ -38,7 +38,7 @@ func keepAlive(ctx context.Context, client *clientv3.Client, count int, ttl int6
 		return err
 	})
 	if failed > 0 {
-		panic("leases can't be granted")
+		panic("cannot grant leases")
 	}
 }
 

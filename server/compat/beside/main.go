@@ -1,5 +1,6 @@
-// Tells the same scenarios to three members of etcd and to three of ours, and shows how both do.
-// The arguments are the command that starts a member of etcd, the one that starts ours, and the scenarios, if not all are wanted.
+// Runs the same scenarios against a three-member etcd cluster and one of ours, and compares the
+// results. The arguments are the command that starts an etcd member, the command that starts ours,
+// and optionally the scenarios to run.
 package main
 
 import (
@@ -13,50 +14,50 @@ import (
 	"time"
 )
 
-// Lets a busy machine take its time, and ends what hangs.
+// The timeout for a scenario, which is generous enough for a busy host.
 const patience = 3 * time.Minute
 
 type scenario struct {
 	name string
-	// Returns a figure for each measure.
+	// Returns one result per measure.
 	run      func(ctx context.Context, c *cluster) []float64
 	measures []measure
 }
 
-// Less is better.
+// A measured quantity. Lower is better.
 type measure struct {
 	what string
-	// Ours may be worse than etcd up to here.
+	// Results up to this threshold pass even if etcd's are better.
 	enough float64
 }
 
 var scenarios = []scenario{
 	{"deadlines", differentDeadlines, []measure{
-		{"calls that fail, of 1,000 with different deadlines", 0},
-		{"connections that these calls end", 0},
+		{"failed requests, of 1,000 with different deadlines", 0},
+		{"connections closed by these requests", 0},
 	}},
 	{"restart", killedMemberReturns, []measure{
-		{"revisions that serializable reads go back after a kill", 0},
-		{"old events in a new watch after a kill", 0},
+		{"revisions that serializable reads regress after a kill", 0},
+		{"stale events in a new watch after a kill", 0},
 	}},
 	{"replace", emptyMemberJoins, []measure{
-		{"answers of an empty member that a key is missing", 0},
-		{"seconds until it has caught up, while others write", 20},
+		{"reads from an empty member that miss an existing key", 0},
+		{"seconds to catch up under write load", 20},
 	}},
 	{"leases", leasesKeptAlive, []measure{
-		{"entries that 20 idle leases write in 5 s", 1},
-		{"leases that are lost, of 3,000 on one stream for 40 s", 0},
+		{"log entries written by 20 idle leases in 5 s", 1},
+		{"leases lost, of 3,000 on one stream for 40 s", 0},
 	}},
 	{"progress", progressOfBusyWatches, []measure{
-		{"seconds without word of the progress of 200 busy watches", 3},
-		{"events that come after their revision was reported", 0},
+		{"longest gap in progress reports of 200 busy watches (s)", 3},
+		{"events received after their revision was reported", 0},
 	}},
 	{"readers", clientsThatDontRead, []measure{
-		{"calls that fail, of 400 that read 1 MB at once", 0},
-		{"calls that fail, of 100 beside 40 clients that don't read", 0},
+		{"failed requests, of 400 concurrent 1 MB reads", 0},
+		{"failed requests, of 100 with 40 stalled clients", 0},
 	}},
 	{"users", watchAfterChangeOfUsers, []measure{
-		{"second watches refused after a change of users", 0},
+		{"second watches rejected after a user change", 0},
 		{"the same with authentication", 0},
 	}},
 }
@@ -78,7 +79,7 @@ func main() {
 		both.Wait()
 		for n, measure := range scenario.measures {
 			etcd, ours, verdict := answers[0][n], answers[1][n], "WORSE"
-			// Nothing is less than NaN, or more.
+			// Comparisons with NaN are false, so a failed scenario counts as worse.
 			if ours <= measure.enough || ours <= etcd {
 				verdict = ""
 			} else {
@@ -97,7 +98,7 @@ func figure(answer float64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", answer), ".0")
 }
 
-// Returns a figure for each measure, or NaN if the scenario couldn't be told to its end.
+// ask runs the scenario and returns one result per measure, or NaN if the scenario failed.
 func (s scenario) ask(command []string) (answers []float64) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -119,7 +120,7 @@ func check(err error) {
 	}
 }
 
-// Waits until it holds.
+// until polls until the condition holds.
 func until(ctx context.Context, holds func() bool) {
 	for !holds() {
 		check(ctx.Err())

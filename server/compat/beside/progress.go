@@ -10,7 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Asks for the progress of a stream ten times a second, as Kubernetes does.
+// Requests progress on a stream ten times per second, as Kubernetes does.
 func progressOfBusyWatches(ctx context.Context, c *cluster) []float64 {
 	client := c.members[0].connect(ctx)
 	defer client.Close()

@@ -43,7 +43,7 @@ func clientsThatDontRead(ctx context.Context, c *cluster) []float64 {
 	return []float64{atSameMoment, beside}
 }
 
-// Asks for 10 MB, and reads none of it.
+// stopReading requests 10 MB and reads none of it.
 func stopReading(ctx context.Context, member *member, read func(*clientv3.Client) error) {
 	var stopped atomic.Bool
 	dial := func(_ context.Context, address string) (net.Conn, error) {
@@ -57,7 +57,7 @@ func stopReading(ctx context.Context, member *member, read func(*clientv3.Client
 	atOnce(10, 1, func(int) error { return read(client) })
 }
 
-// A connection whose owner may stop reading.
+// A connection whose reads can be blocked.
 type unread struct {
 	net.Conn
 	ctx     context.Context

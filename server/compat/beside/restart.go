@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A member that comes back must know all that was confirmed before its start.
+// A restarted member must reflect every write that was acknowledged before its start.
 func killedMemberReturns(ctx context.Context, c *cluster) []float64 {
 	others := c.members[0].connect(ctx)
 	defer others.Close()
@@ -29,7 +29,7 @@ func killedMemberReturns(ctx context.Context, c *cluster) []float64 {
 			back = max(back, float64(known-answer.Header.Revision))
 			time.Sleep(10 * time.Millisecond)
 		}
-		// The first answer has the oldest events.
+		// The first response contains the oldest events.
 		for _, event := range (<-watch).Events {
 			if event.Kv.ModRevision <= known {
 				old++
@@ -58,7 +58,7 @@ func emptyMemberJoins(ctx context.Context, c *cluster) []float64 {
 			check(err)
 		}
 	}
-	// etcd waits until all that are left have been connected for a while.
+	// etcd accepts the change only after the remaining members have been connected for a while.
 	until(ctx, func() bool {
 		_, err := others.MemberAdd(ctx, []string{lost.peer})
 		return err == nil

@@ -7,7 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Clients keep one stream for days, and add watches to it.
+// Clients keep one stream open for days and add watches to it.
 func watchAfterChangeOfUsers(ctx context.Context, c *cluster) []float64 {
 	client := c.members[0].connect(ctx)
 	defer client.Close()
@@ -29,7 +29,8 @@ func watchAfterChangeOfUsers(ctx context.Context, c *cluster) []float64 {
 	return []float64{without, with}
 }
 
-// Returns 1 if a watch that follows the change, on the stream of an older watch, hears of no event.
+// secondWatch returns 1 if a watch created after the change, on an existing stream, receives no
+// event.
 func secondWatch(ctx context.Context, client *clientv3.Client, change func()) float64 {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()

@@ -1,4 +1,6 @@
-"""Drives a running cluster over its JSON gateway, with the Python package etcd3gw. The arguments are the endpoints."""
+"""Tests a running cluster through its JSON gateway with the Python package etcd3gw. The
+arguments are the endpoints.
+"""
 
 import base64
 import signal
@@ -17,11 +19,13 @@ def main(endpoints):
     one_holds_the_lock(client)
     next_candidate_leads(client)
     lease_keeps_key(client)
-    print("etcd3gw: all answers as wanted")
+    print("etcd3gw: all checks passed")
 
 
 def connect(endpoints):
-    """A client of the first endpoint that carries out a write. A client of etcd3gw knows one endpoint only."""
+    """Connects to the first endpoint that accepts a write. An etcd3gw client supports only one
+    endpoint.
+    """
     while True:
         for endpoint in endpoints:
             host, port = endpoint.split(":")
@@ -44,7 +48,9 @@ def keys_and_transactions(client):
 
 
 def watch_through_killed_leader(endpoints):
-    """Counts until another leader has taken over, and twenty further. The key's version numbers the events."""
+    """Increments a counter until a new leader is elected, and 20 more times. The key's version
+    numbers the events.
+    """
     client = connect(endpoints)
     client.delete("etcd3gw/counter")
     client.put("etcd3gw/counter", "")
@@ -60,7 +66,7 @@ def watch_through_killed_leader(endpoints):
     further = 0
     while further < 20:
         try:
-            # A put that failed may have been carried out. Then it is an event, too.
+            # A failed put may still have been applied, in which case it also produces an event.
             client.put("etcd3gw/counter", str(further))
             further += int(client.status()["raftTerm"]) > term
         except Etcd3Exception:
@@ -71,11 +77,13 @@ def watch_through_killed_leader(endpoints):
         time.sleep(0.02)
     stop.set()
     assert seen == list(range(1, int(end["version"]) + 1)), seen
-    print("ok a watch lives through a killed leader")
+    print("ok a watch survives leader failover")
 
 
 def append_versions(endpoints, revision, seen, stop):
-    """Watches the counter from this revision on, event by event. Where a connection breaks, another member goes on."""
+    """Watches the counter from `revision`, one event at a time, resuming on another member if
+    the connection breaks.
+    """
     client = connect(endpoints)
     while not stop.is_set():
         try:
@@ -93,11 +101,13 @@ def one_holds_the_lock(client):
     assert first.release()
     assert second.acquire()
     assert not first.release() and second.release()
-    print("ok one of several holds the lock")
+    print("ok the lock is exclusive")
 
 
 def next_candidate_leads(client):
-    """The election is the server's own: etcd3gw has none, but sends any request."""
+    """Uses the server's election service through raw requests, because etcd3gw has no election
+    API.
+    """
     name = base64.b64encode(b"etcd3gw/election").decode()
 
     def campaign(value):
@@ -117,7 +127,7 @@ def next_candidate_leads(client):
     second.join()
     assert leader() == b"second"
     client.post(client.get_url("/election/resign"), json={"leader": elected[0]})
-    print("ok the next candidate leads")
+    print("ok the next candidate is elected")
 
 
 def lease_keeps_key(client):
@@ -130,7 +140,7 @@ def lease_keeps_key(client):
     while client.get("etcd3gw/session"):
         time.sleep(0.1)
     assert lease.ttl() == -1
-    print("ok a lease keeps a key alive, and lets it go")
+    print("ok a key is deleted only when its lease expires")
 
 
 signal.alarm(100)

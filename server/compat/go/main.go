@@ -1,4 +1,5 @@
-// Drives a running cluster with etcd's own Go client and its package concurrency. The arguments are the endpoints.
+// Tests a running cluster with etcd's Go client and its concurrency package. The arguments are the
+// endpoints.
 package main
 
 import (
@@ -26,7 +27,7 @@ func main() {
 	oneHoldsTheLock(ctx, client)
 	nextCandidateLeads(ctx, client)
 	leaseKeepsKey(ctx, client)
-	fmt.Println("go: all answers as wanted")
+	fmt.Println("go: all checks passed")
 }
 
 func keysAndTransactions(ctx context.Context, client *clientv3.Client) {
@@ -42,18 +43,19 @@ func keysAndTransactions(ctx context.Context, client *clientv3.Client) {
 	check(err)
 	want(string(then.Kvs[0].Value) == "red", "the history has the first value")
 	_, err = client.Get(ctx, "go/fruit", clientv3.WithRev(answer.Header.Revision+1000))
-	want(err == rpctypes.ErrFutureRev, "a revision of the future is refused: %v", err)
+	want(err == rpctypes.ErrFutureRev, "a future revision is rejected: %v", err)
 	fmt.Println("ok keys and transactions")
 }
 
-// Counts until another leader has taken over, and twenty further. The key's version numbers the events.
+// Increments a counter until a new leader is elected, and 20 more times. The key's version numbers
+// the events.
 func watchThroughKilledLeader(ctx context.Context, client *clientv3.Client) {
 	before, err := client.Delete(ctx, "go/counter")
 	check(err)
 	events := client.Watch(ctx, "go/counter", clientv3.WithRev(before.Header.Revision+1))
 	fmt.Println("waiting for another leader")
 	for further := 0; further < 20; {
-		// A put that failed may have been carried out. Then it is an event, too.
+		// A failed put may still have been applied, in which case it also produces an event.
 		put, err := client.Put(ctx, "go/counter", strconv.Itoa(further))
 		if err == nil && put.Header.RaftTerm > before.Header.RaftTerm {
 			further++
@@ -65,16 +67,17 @@ func watchThroughKilledLeader(ctx context.Context, client *clientv3.Client) {
 	check(err)
 	for seen := int64(0); seen < end.Kvs[0].Version; {
 		answer, open := <-events
-		want(open && answer.Err() == nil, "the watch goes on: %v", answer.Err())
+		want(open && answer.Err() == nil, "the watch stays open: %v", answer.Err())
 		for _, event := range answer.Events {
 			seen++
-			want(event.Kv.Version == seen, "event %d comes next, and not %d", seen, event.Kv.Version)
+			want(event.Kv.Version == seen, "expected event %d, got %d", seen, event.Kv.Version)
 		}
 	}
-	fmt.Println("ok a watch lives through a killed leader")
+	fmt.Println("ok a watch survives leader failover")
 }
 
-// Three count together, reading and then writing: without a lock they would lose steps.
+// Three clients increment a counter with a read and a write, which would lose updates without the
+// lock.
 func oneHoldsTheLock(ctx context.Context, client *clientv3.Client) {
 	_, err := client.Put(ctx, "go/total", "0")
 	check(err)
@@ -98,8 +101,8 @@ func oneHoldsTheLock(ctx context.Context, client *clientv3.Client) {
 		}()
 	}
 	all.Wait()
-	want(get(ctx, client, "go/total") == "9", "nine steps, and not %s", get(ctx, client, "go/total"))
-	fmt.Println("ok one of several holds the lock")
+	want(get(ctx, client, "go/total") == "9", "expected a total of 9, got %s", get(ctx, client, "go/total"))
+	fmt.Println("ok the lock is exclusive")
 }
 
 func nextCandidateLeads(ctx context.Context, client *clientv3.Client) {
@@ -114,14 +117,14 @@ func nextCandidateLeads(ctx context.Context, client *clientv3.Client) {
 	go func() { elected <- second.Campaign(ctx, "second") }()
 	leader, err := second.Leader(ctx)
 	check(err)
-	want(string(leader.Kvs[0].Value) == "first", "the first leads")
+	want(string(leader.Kvs[0].Value) == "first", "the first candidate is the leader")
 	check(first.Resign(ctx))
 	check(<-elected)
 	leader, err = first.Leader(ctx)
 	check(err)
-	want(string(leader.Kvs[0].Value) == "second", "the second leads")
+	want(string(leader.Kvs[0].Value) == "second", "the second candidate is the leader")
 	check(second.Resign(ctx))
-	fmt.Println("ok the next candidate leads")
+	fmt.Println("ok the next candidate is elected")
 }
 
 func leaseKeepsKey(ctx context.Context, client *clientv3.Client) {
@@ -137,15 +140,15 @@ func leaseKeepsKey(ctx context.Context, client *clientv3.Client) {
 		}
 	}()
 	time.Sleep(2 * time.Duration(lease.TTL) * time.Second)
-	want(get(ctx, client, "go/session") == "here", "the key outlives the first term of its lease")
+	want(get(ctx, client, "go/session") == "here", "the key outlives its lease's initial TTL")
 	stop()
 	for get(ctx, client, "go/session") != "" {
 		time.Sleep(100 * time.Millisecond)
 	}
-	fmt.Println("ok a lease keeps a key alive, and lets it go")
+	fmt.Println("ok a key is deleted only when its lease expires")
 }
 
-// The key's value, or nothing if it doesn't exist.
+// get returns the key's value, or "" if it does not exist.
 func get(ctx context.Context, client *clientv3.Client, key string) string {
 	answer, err := client.Get(ctx, key)
 	check(err)

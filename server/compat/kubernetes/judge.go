@@ -23,20 +23,20 @@ import (
 
 const (
 	clientCount = 32
-	// Each client has its own objects, in a namespace of its own.
+	// The number of objects per client. Each client has its own namespace.
 	objectCount = 625
-	// Nothing that is still to come takes longer.
+	// The timeout for any expected event.
 	patience = time.Minute
 )
 
 var ctx = context.Background()
 
-// A work changes an object once.
+// A work is an operation that changes an object once.
 type work struct {
 	change func(dynamic.ResourceInterface, *unstructured.Unstructured) error
-	// The error of a change that was made before.
+	// Reports whether an error means that the change was already made.
 	done func(error) bool
-	// The event that watchers get.
+	// The event that watchers receive.
 	event watch.EventType
 }
 
@@ -66,7 +66,7 @@ var works = map[string]work{
 	},
 }
 
-// judge lets all clients do one work after the other, and then compares the lists of all servers.
+// judge runs each operation on all clients, and then compares the lists of all servers.
 func judge(kubeconfigs, names []string) {
 	var servers []dynamic.NamespaceableResourceInterface
 	for _, kubeconfig := range kubeconfigs {
@@ -75,7 +75,7 @@ func judge(kubeconfigs, names []string) {
 	for _, name := range names {
 		work, ok := works[name]
 		if !ok {
-			log.Fatalf("%s is no work: create, update or delete", name)
+			log.Fatalf("unknown operation %s: expected create, update or delete", name)
 		}
 		start := time.Now()
 		var clients sync.WaitGroup
@@ -89,7 +89,7 @@ func judge(kubeconfigs, names []string) {
 	}
 	start := time.Now()
 	count := compareLists(servers)
-	fmt.Printf("the same %d in all lists: %.1f s\n", count, time.Since(start).Seconds())
+	fmt.Printf("all lists contain the same %d objects: %.1f s\n", count, time.Since(start).Seconds())
 	failures.print()
 }
 
@@ -101,7 +101,7 @@ func (w work) run(written, watched dynamic.ResourceInterface) {
 		things = newThings()
 	}
 	if len(things) != objectCount {
-		log.Fatalf("a client finds %d objects, and not its %d", len(things), objectCount)
+		log.Fatalf("a client found %d objects, expected %d", len(things), objectCount)
 	}
 	if w.event == watch.Modified {
 		for _, thing := range things {
@@ -117,7 +117,8 @@ func (w work) run(written, watched dynamic.ResourceInterface) {
 	watcher.Wait()
 }
 
-// expect watches until each change was seen: once, in order, and with the object's new value.
+// expect checks that each change is observed exactly once, in order, and with the object's new
+// value.
 func (w work) expect(things []unstructured.Unstructured, watched dynamic.ResourceInterface, from string) {
 	watcher, err := watchtools.NewRetryWatcherWithContext(ctx, from, &cache.ListWatch{
 		WatchFuncWithContext: func(ctx context.Context, options meta.ListOptions) (watch.Interface, error) {
@@ -135,11 +136,11 @@ func (w work) expect(things []unstructured.Unstructured, watched dynamic.Resourc
 			seen, ok := event.Object.(*unstructured.Unstructured)
 			if !ok || event.Type != w.event || seen.GetName() != thing.GetName() ||
 				!reflect.DeepEqual(seen.Object["value"], thing.Object["value"]) || revision(seen.GetResourceVersion()) <= last {
-				log.Fatalf("after revision %d a watcher expects %s of %v, and gets %s of %v", last, w.event, thing, event.Type, event.Object)
+				log.Fatalf("after revision %d, a watcher expected %s of %v, but got %s of %v", last, w.event, thing, event.Type, event.Object)
 			}
 			last = revision(seen.GetResourceVersion())
 		case <-time.After(patience):
-			log.Fatalf("after revision %d a watcher waits in vain for %s of %v", last, w.event, thing)
+			log.Fatalf("after revision %d, a watcher timed out waiting for %s of %v", last, w.event, thing)
 		}
 	}
 }
@@ -152,7 +153,8 @@ func revision(text string) uint64 {
 	return revision
 }
 
-// compareLists ends when each server gives the same objects from its store, in pages, and from its cache. It returns their number.
+// compareLists waits until every server lists the same objects from its store, with pagination, and
+// from its cache. It returns the number of objects.
 func compareLists(servers []dynamic.NamespaceableResourceInterface) int {
 	expected := list(servers[0], meta.ListOptions{})
 	for n, server := range servers {
@@ -162,9 +164,9 @@ func compareLists(servers []dynamic.NamespaceableResourceInterface) int {
 				if reflect.DeepEqual(got.Items, expected.Items) {
 					break
 				}
-				// Only a cache may be late.
+				// Only the cache may be stale.
 				if options.ResourceVersion == "" || time.Since(start) > patience {
-					log.Fatalf("server %d lists %d objects at revision %s with %+v; expected are the %d of revision %s",
+					log.Fatalf("server %d lists %d objects at revision %s with %+v; expected %d at revision %s",
 						n, len(got.Items), got.GetResourceVersion(), options, len(expected.Items), expected.GetResourceVersion())
 				}
 			}
@@ -173,7 +175,7 @@ func compareLists(servers []dynamic.NamespaceableResourceInterface) int {
 	return len(expected.Items)
 }
 
-// list gives all objects, in pages if the options have a limit.
+// list returns all objects, with pagination if the options have a limit.
 func list(things dynamic.ResourceInterface, options meta.ListOptions) *unstructured.UnstructuredList {
 	var all *unstructured.UnstructuredList
 	for {
@@ -194,7 +196,8 @@ func list(things dynamic.ResourceInterface, options meta.ListOptions) *unstructu
 	}
 }
 
-// call repeats a call that fails because the store has no leader. An attempt that failed may have worked: then the next one says so.
+// call retries a request while the store has no leader. If a failed attempt took effect, done
+// recognizes the resulting error on the retry.
 func call(attempt func() error, done func(error) bool) {
 	for start, failed := time.Now(), false; ; time.Sleep(100 * time.Millisecond) {
 		err := attempt()
@@ -203,7 +206,7 @@ func call(attempt func() error, done func(error) bool) {
 		}
 		status, ok := err.(errors.APIStatus)
 		temporary := ok && (status.Status().Code >= 500 || errors.IsTooManyRequests(err))
-		// A member that breaks a healthy connection is no dead leader.
+		// A protocol error is a server bug rather than a leader failure.
 		if !temporary || strings.Contains(err.Error(), "PROTOCOL_ERROR") || time.Since(start) > patience {
 			log.Fatalf("after %.1f s: %v", time.Since(start).Seconds(), err)
 		}
@@ -212,7 +215,7 @@ func call(attempt func() error, done func(error) bool) {
 	}
 }
 
-// The errors of calls that were repeated, and how often each came.
+// The number of retries for each error.
 var failures = counts{of: map[string]int{}}
 
 type counts struct {
@@ -228,11 +231,11 @@ func (c *counts) add(err error) {
 
 func (c *counts) print() {
 	for text, count := range c.of {
-		fmt.Printf("repeated %d times: %s\n", count, text)
+		fmt.Printf("retried %d times: %s\n", count, text)
 	}
 }
 
-// connect creates the custom resource, if it isn't there, and waits until this server has it.
+// connect creates the custom resource if necessary, and waits until the server serves it.
 func connect(kubeconfig string) dynamic.NamespaceableResourceInterface {
 	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {

@@ -1,4 +1,4 @@
-// An API server of Kubernetes that serves custom resources only, clients that judge two of them, and nodes without machines.
+// A Kubernetes API server for custom resources only, clients that verify two such servers, and simulated nodes.
 //
 //	kubernetes serve --etcd-servers=URLS --secure-port=PORT --kubeconfig=FILE --cert-dir=DIRECTORY
 //	kubernetes clients FILE FILE create|update|delete...
@@ -37,14 +37,14 @@ func main() {
 		log.Fatal(err)
 	}
 	if len(os.Args) < 2 || os.Args[1] != "serve" {
-		log.Fatal("the first argument is serve, clients, manifest or nodes; main.go says the others")
+		log.Fatal("expected serve, clients, manifest or nodes; see main.go for their arguments")
 	}
 	if err := serve(os.Args[2:]); err != nil {
 		log.Fatal(err)
 	}
 }
 
-// serve runs an API server that trusts everybody, and needs nothing of Kubernetes beside it.
+// serve runs a standalone API server without authentication.
 func serve(arguments []string) error {
 	config := options.NewCustomResourceDefinitionsServerOptions(os.Stdout, os.Stderr)
 	config.RecommendedOptions.Authentication = nil

@@ -13,7 +13,8 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 )
 
-// printManifest prints each object of a YAML file as a line of JSON. It refuses what an API server would refuse: unknown kinds and fields.
+// printManifest prints each object in a YAML file as a line of JSON. Like an API server, it rejects
+// unknown kinds and fields.
 func printManifest(path string) error {
 	file, err := os.Open(path)
 	if err != nil {

@@ -17,7 +17,8 @@ import (
 	"k8s.io/client-go/util/workqueue"
 )
 
-// serveNodes tells an API server what the kubelets of `count` nodes would tell it. Nothing runs: a pod is ready at once, and a job's is done.
+// serveNodes simulates the kubelets of `count` nodes. Nothing is executed: pods become ready, and
+// jobs succeed, immediately.
 func serveNodes(kubeconfig string, count int) error {
 	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
@@ -64,7 +65,7 @@ func renewLease(client kubernetes.Interface, node string) error {
 	return err
 }
 
-// servePods advances each pod whenever it has changed. What failed is tried again.
+// servePods advances each pod whenever it changes, and retries on failure.
 func servePods(client kubernetes.Interface) error {
 	queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[cache.ObjectName]())
 	factory := informers.NewSharedInformerFactory(client, 0)
@@ -99,7 +100,7 @@ func servePods(client kubernetes.Interface) error {
 	return nil
 }
 
-// advance brings a pod that has a node to its next phase.
+// advance moves a scheduled pod to its next phase.
 func advance(client kubernetes.Interface, pod *core.Pod) error {
 	pods := client.CoreV1().Pods(pod.Namespace)
 	if pod.Spec.NodeName == "" {

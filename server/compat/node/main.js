@@ -1,4 +1,4 @@
-// Drives a running cluster with the npm package etcd3. The arguments are the endpoints.
+// Tests a running cluster with the npm package etcd3. The arguments are the endpoints.
 const assert = require("node:assert");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Etcd3, EtcdLockFailedError, isRecoverableError } = require("etcd3");
@@ -11,7 +11,7 @@ async function main(endpoints) {
   await nextCandidateLeads(client);
   await leaseKeepsKey(client);
   client.close();
-  console.log("etcd3: all answers as wanted");
+  console.log("etcd3: all checks passed");
 }
 
 async function keysAndTransactions(client) {
@@ -30,7 +30,8 @@ async function keysAndTransactions(client) {
   console.log("ok keys and transactions");
 }
 
-// Counts until another leader has taken over, and twenty further. The key's version numbers the events.
+// Increments a counter until a new leader is elected, and 20 more times. The key's version numbers
+// the events.
 async function watchThroughKilledLeader(client) {
   const { header: before } = await client.delete().key("node/counter");
   const seen = [];
@@ -43,7 +44,7 @@ async function watchThroughKilledLeader(client) {
   console.log("waiting for another leader");
   for (let further = 0; further < 20; await sleep(20)) {
     try {
-      // A put that failed may have been carried out. Then it is an event, too.
+      // A failed put may still have been applied, in which case it also produces an event.
       const { header } = await client.put("node/counter").value(further);
       further += Number(header.raft_term) > Number(before.raft_term);
     } catch (error) {
@@ -54,14 +55,14 @@ async function watchThroughKilledLeader(client) {
   while (seen.length < Number(end.version)) await sleep(20);
   assert.deepEqual(seen, Array.from(seen, (_, index) => index + 1));
   await watcher.cancel();
-  console.log("ok a watch lives through a killed leader");
+  console.log("ok a watch survives leader failover");
 }
 
 async function oneHoldsTheLock(client) {
   const locked = (inside) => client.lock("node/lock").ttl(5).do(inside);
   await locked(() => assert.rejects(locked(() => {}), EtcdLockFailedError));
   await locked(() => {});
-  console.log("ok one of several holds the lock");
+  console.log("ok the lock is exclusive");
 }
 
 async function nextCandidateLeads(client) {
@@ -74,7 +75,7 @@ async function nextCandidateLeads(client) {
   await elected;
   assert.equal(await election.leader(), "second");
   await second.resign();
-  console.log("ok the next candidate leads");
+  console.log("ok the next candidate is elected");
 }
 
 async function leaseKeepsKey(client) {
@@ -82,13 +83,13 @@ async function leaseKeepsKey(client) {
   await lease.put("node/session").value("here");
   await sleep(8000);
   assert.equal(await client.get("node/session"), "here");
-  lease.release(); // It is renewed no longer.
+  lease.release(); // Stop renewing the lease.
   while (await client.get("node/session")) await sleep(100);
-  console.log("ok a lease keeps a key alive, and lets it go");
+  console.log("ok a key is deleted only when its lease expires");
 }
 
 setTimeout(() => {
-  console.error("not done within 100 s");
+  console.error("timed out after 100 s");
   process.exit(1);
 }, 100_000).unref();
 main(process.argv.slice(2)).catch((error) => {

@@ -1,4 +1,4 @@
-// The page works without a mouse, without colours, without motion, and with a screen reader.
+// Accessibility: the dashboard works without a mouse, color or motion, and with a screen reader.
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
@@ -15,7 +15,8 @@ for (const colorScheme of ['light', 'dark']) {
   for (const server of [{ mode: 'demo' }, { mode: 'demo', down: [0, 1] }, { mode: 'watch', size: 5, down: [2] }, { mode: 'play' }]) {
     test(`axe finds nothing serious: ${colorScheme}, ${JSON.stringify(server)}`, () => withPage(browser, server, { colorScheme }, async page => {
       if (server.mode === 'watch') await page.locator('.long button').nth(3).click();
-      // Without eval: the page's policy forbids scripts from elsewhere, but not those of the browser's driver.
+      // The content security policy blocks external scripts, but not those injected by the browser
+      // driver.
       await page.evaluate(axe);
       const { violations } = await page.evaluate(() => window.axe.run());
       const serious = violations.filter(({ impact }) => ['serious', 'critical'].includes(impact));
@@ -43,26 +44,26 @@ async function tabTo(page, name) {
 test('a replica can be killed and started with the keyboard', () => withPage(browser, { mode: 'demo' }, {}, async page => {
   await tabTo(page, /^Kill ada$/);
   await page.keyboard.press('Enter');
-  await page.getByRole('heading', { name: '1 of 3 is down: writes go on.' }).waitFor();
-  // The same button has the focus still.
+  await page.getByRole('heading', { name: '1 of 3 is down: writes continue.' }).waitFor();
+  // The same button still has the focus.
   await page.getByRole('button', { name: 'Start ada' }).and(page.locator(':focus')).waitFor();
   await page.keyboard.press('Enter');
-  await page.getByRole('heading', { name: 'All is well' }).waitFor();
+  await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
 }));
 
-test('the events can be read with the arrows', () => withPage(browser, {}, {}, async page => {
+test('events can be navigated with the arrow keys', () => withPage(browser, {}, {}, async page => {
   await tabTo(page, /has all entries of the leader/);
   await page.keyboard.press('End');
   const last = page.locator('.long li[aria-posinset="56"] button:focus');
   await last.waitFor();
   await page.keyboard.press('Enter');
-  await page.getByText('You see the past').waitFor();
+  await page.getByText('Viewing history').waitFor();
 }));
 
-/** Waits until the recording shows a moment. */
+/** Waits until the recording shows frame `at`. */
 const moment = (page, at) => page.waitForFunction(value => document.querySelector('.playbar input')?.value === value, String(at));
 
-test('the keys work as soon as the controls are there', () => withPage(browser, { mode: 'play' }, {}, async page => {
+test('keyboard shortcuts work as soon as the controls appear', () => withPage(browser, { mode: 'play' }, {}, async page => {
   await page.addInitScript(() => new MutationObserver((_, observer) => {
     if (!document.querySelector('.playbar')) return;
     observer.disconnect();
@@ -79,15 +80,15 @@ test('a recording plays with space, and steps with the arrows', () => withPage(b
   await page.keyboard.press('ArrowLeft');
   await moment(page, 1);
   await page.keyboard.press('Space');
-  await page.getByText(/Nothing happens for 1 min: skipped/).waitFor({ timeout: 20000 });
+  await page.getByText(/Skipped 1 min of inactivity/).waitFor({ timeout: 20000 });
   await moment(page, 7);
 }));
 
-test('no timer runs for who wants no motion', () => withPage(browser, {}, { reducedMotion: 'reduce' }, async page => {
+test('timers are hidden with reduced motion', () => withPage(browser, {}, { reducedMotion: 'reduce' }, async page => {
   assert.equal(await page.locator('.timer').count(), 0);
 }));
 
-test('nothing moves for who wants no motion', () => withPage(browser, { mode: 'play' }, { reducedMotion: 'reduce' }, async page => {
+test('nothing moves with reduced motion', () => withPage(browser, { mode: 'play' }, { reducedMotion: 'reduce' }, async page => {
   await page.keyboard.press('Space');
   const places = await page.evaluate(async () => {
     const seen = {};

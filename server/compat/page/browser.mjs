@@ -1,4 +1,4 @@
-// A browser for the tests: the chromium that the system has.
+// Launches the system's Chromium for the tests.
 
 import { execFileSync } from 'node:child_process';
 import { chromium } from 'playwright-core';
@@ -9,7 +9,7 @@ export async function openBrowser() {
   return chromium.launch({ executablePath });
 }
 
-/** Starts a server, opens its page, and hands both to `use`. An error in the page is an error of the test. */
+/** Starts a server, opens its dashboard, and passes both to `use`. A page error fails the test. */
 export async function withPage(browser, server, view, use) {
   const fake = await serve(server);
   const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US', ...view });

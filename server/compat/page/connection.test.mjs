@@ -1,4 +1,4 @@
-// When the server is gone, the page says so, and goes on when it's back.
+// The dashboard reports a lost connection and recovers when the server returns.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
@@ -9,26 +9,26 @@ let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
-test('a lost server is noticed within 5 s, and found again', () => withPage(browser, {}, {}, async (page, fake) => {
+test('a lost server is detected within 5 s and reconnected', () => withPage(browser, {}, {}, async (page, fake) => {
   const gone = Date.now();
   await fake.stop();
-  await page.getByRole('heading', { name: /^No news from the server since \d\d:\d\d:\d\d/ }).waitFor({ timeout: 10000 });
+  await page.getByRole('heading', { name: /^No updates from the server since \d\d:\d\d:\d\d/ }).waitFor({ timeout: 10000 });
   const noticed = Date.now() - gone;
   assert.ok(noticed < 5000, `it took ${noticed} ms`);
   const events = await page.locator('.long li').first().getAttribute('aria-setsize');
 
-  // The new server sends a past of its own.
+  // The new server sends its own history.
   const again = await serve({ port: fake.port, events: 8 });
   try {
-    await page.getByRole('heading', { name: 'All is well' }).waitFor({ timeout: 15000 });
+    await page.getByRole('heading', { name: 'Healthy:' }).waitFor({ timeout: 15000 });
     const more = await page.locator('.long li').first().getAttribute('aria-setsize');
-    assert.ok(Number(more) > Number(events), 'the old events stay, and new ones come');
+    assert.ok(Number(more) > Number(events), 'old events are kept and new ones are added');
   } finally {
     await again.stop();
   }
 }));
 
-test('a server that is silent is noticed too', () => withPage(browser, {}, {}, async (page, fake) => {
+test('an unresponsive server is detected', () => withPage(browser, {}, {}, async (page, fake) => {
   fake.silence();
-  await page.getByRole('heading', { name: /^No news from the server/ }).waitFor({ timeout: 5000 });
+  await page.getByRole('heading', { name: /^No updates from the server/ }).waitFor({ timeout: 5000 });
 }));

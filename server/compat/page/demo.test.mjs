@@ -1,4 +1,4 @@
-// The page's user does something to the group, and to its keys.
+// The demo's controls for the cluster and its keys.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
@@ -8,9 +8,9 @@ let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
-test('buttons make sense or are off', () => withPage(browser, { mode: 'demo', conditions: { 2: 'paused' } }, {}, async page => {
+test('inapplicable buttons are disabled', () => withPage(browser, { mode: 'demo', conditions: { 2: 'paused' } }, {}, async page => {
   const off = name => page.getByRole('button', { name, exact: true }).and(page.locator('[aria-disabled="true"]')).count();
-  assert.deepEqual([await off('Replace ada'), await off('Kill ada'), await off('Resume cara'), await off('Cut off cara')], [1, 0, 0, 1]);
+  assert.deepEqual([await off('Replace ada'), await off('Kill ada'), await off('Resume cara'), await off('Isolate cara')], [1, 0, 0, 1]);
 }));
 
 test('a replica can be added', () => withPage(browser, { mode: 'demo' }, {}, async page => {
@@ -23,7 +23,7 @@ test('a key can be written, read and watched, and the commands are quoted', () =
   await page.getByLabel('Key', { exact: true }).fill('a key');
   await page.getByLabel('Value', { exact: true }).fill("it's");
   await page.getByText(`put 'a key' 'it'\\''s'`).waitFor();
-  const answers = page.getByRole('log', { name: 'Answers' });
+  const answers = page.getByRole('log', { name: 'Responses' });
   await page.getByRole('button', { name: 'Put', exact: true }).click();
   await answers.getByText('Done: put a key.').waitFor();
   await page.getByRole('button', { name: 'Get', exact: true }).click();
@@ -33,9 +33,9 @@ test('a key can be written, read and watched, and the commands are quoted', () =
   await page.getByRole('button', { name: 'Stop watching' }).click();
 }));
 
-test('a recording can be seen in between', () => withPage(browser, { mode: 'demo' }, {}, async page => {
+test('the demo can switch to a recording and back', () => withPage(browser, { mode: 'demo' }, {}, async page => {
   await page.getByRole('combobox', { name: 'Show' }).selectOption('An election, and a write');
   await page.getByRole('button', { name: 'Play' }).waitFor();
-  await page.getByRole('combobox', { name: 'Show' }).selectOption('Live group');
+  await page.getByRole('combobox', { name: 'Show' }).selectOption('Live cluster');
   await page.getByRole('button', { name: 'Kill ada' }).waitFor();
 }));

@@ -1,4 +1,4 @@
-// A server that answers as the real one does, from invented groups. `node fake.mjs demo 8080` starts it by hand.
+// A fake dashboard server with synthetic clusters. Run it manually with `node fake.mjs demo 8080`.
 
 import { createServer } from 'node:http';
 import { readFile } from 'node:fs/promises';
@@ -9,7 +9,7 @@ const web = new URL('../../page/web/', import.meta.url);
 const types = { html: 'text/html', css: 'text/css', js: 'text/javascript', svg: 'image/svg+xml', json: 'application/json' };
 const policy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'";
 
-/** Starts a server. `options` are those of the group; `events` is the length of its past. */
+/** Starts a server. `options` configure the cluster, and `events` is the length of its history. */
 export async function serve({ mode = 'watch', port = 0, events = 56, every = 150, ...options } = {}) {
   const group = { term: termAfter(events), ...options, entries: 12345 };
   const streams = new Set();
@@ -70,7 +70,7 @@ export async function serve({ mode = 'watch', port = 0, events = 56, every = 150
   return {
     url: `http://127.0.0.1:${server.address().port}/`,
     port: server.address().port,
-    /** Keeps the connections, and sends nothing more. */
+    /** Keeps the connections open but stops sending. */
     silence() {
       clearInterval(beat);
       streams.clear();

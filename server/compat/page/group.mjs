@@ -1,9 +1,9 @@
-// Invents groups for the tests: moments of a live group, and a recording with messages.
+// Synthetic test data: frames of a live cluster, and a recording with messages.
 
 const names = ['ada', 'ben', 'cara', 'dan', 'eve', 'finn', 'gus'];
 const idOf = at => `a1b2c3d4e5f6000${at + 1}`;
 
-/** A group at one moment. `down` and `conditions` are by position; the leader is one that runs, unless there is no majority. */
+/** Returns a frame. `down` and `conditions` are by position. A running replica is the leader if there is a quorum. */
 export function frameAt(time, { size = 3, down = [], long = false, leader, behind = {}, conditions = {}, entries = 12345, term = 5, events } = {}) {
   const name = at => (long ? `little-raft-${at}.little-raft-peers.production.svc.cluster.local` : names[at]);
   const all = Array.from({ length: size }, (_, at) => at);
@@ -30,7 +30,7 @@ export function frameAt(time, { size = 3, down = [], long = false, leader, behin
 
 const say = (at, kind, en, zh, is_cause = false) => (time => ({ time, replica: at === null ? undefined : idOf(at), kind, is_cause, text: { en, zh } }));
 
-/** One leader dies, another follows, and the first comes back. `term` is the first one's. */
+/** The events of one failover and the old leader's return. `term` is the old leader's term. */
 export const story = (old, next, term) => [
   say(2, 'data', 'took 48 ms to flush its log.', '刷盘用了 48 毫秒。'),
   say(old, 'remark', 'was killed.', '被杀死。', true),
@@ -43,10 +43,10 @@ export const story = (old, next, term) => [
 ];
 const STEPS = 8;
 
-/** The term after a past of so many events. */
+/** Returns the term after the given number of events. */
 export const termAfter = count => Math.ceil(count / STEPS) + 1;
 
-/** Returns `count` moments with an event each, the last one at `end`. */
+/** Returns `count` frames with one event each, the last at `end`. */
 export function past(count, end, options = {}) {
   return Array.from({ length: count }, (_, at) => {
     const [turn, step, time] = [Math.floor(at / STEPS), at % STEPS, end - (count - at) * 250];
@@ -56,7 +56,7 @@ export function past(count, end, options = {}) {
   });
 }
 
-/** A simulated run: an election, a lost message, a write, and a long silence. */
+/** A simulated run: an election, a lost message, a write and a long idle period. */
 export function recording({ size = 3, long = false } = {}) {
   const frames = [];
   const add = (time, leader, terms, messages, event) => {

@@ -1,4 +1,4 @@
-// No text is cut off, covers other text, or makes the page wider than the screen.
+// Checks that no text is clipped, overlaps other text or causes horizontal scrolling.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
@@ -24,13 +24,13 @@ for (const mode of ['watch', 'demo', 'play']) {
   }
 }
 
-/** Whether the drawing has the width that it has room for. */
+/** Returns whether the diagram has been resized to fit its container. */
 function drawn() {
   const box = document.querySelector('.ring');
   return Math.abs(box.querySelector('svg').getBoundingClientRect().width - box.clientWidth) < 2;
 }
 
-/** Runs in the page. Returns a sentence for each fault. */
+/** Runs in the browser. Returns a description of each layout problem. */
 function faults() {
   const found = [];
   const root = document.documentElement;
@@ -45,9 +45,9 @@ function faults() {
     range.selectNodeContents(node);
     const clip = clipOf(parent);
     for (const { left, right, top, bottom } of range.getClientRects()) {
-      // Scrolling brings these into sight.
+      // Skip text that is only scrolled out of view.
       if (bottom <= clip.scroll.top + 1 || top >= clip.scroll.bottom - 1) continue;
-      // The box of a line is higher than its letters.
+      // A line box is taller than its glyphs.
       const inset = (bottom - top) * 0.2;
       const high = top + inset < clip.top - 1 || bottom - inset > clip.bottom + 1;
       if (high || left < clip.left - 1 || right > clip.right + 1) found.push(`"${node.data}" is cut off`);
@@ -63,7 +63,7 @@ function faults() {
   }
   return found;
 
-  /** Returns what an element's parents let through. */
+  /** Returns the rectangle to which an element's ancestors clip it. */
   function clipOf(element) {
     const clip = { left: 0, right: root.clientWidth, top: -Infinity, bottom: Infinity, scroll: { top: -Infinity, bottom: Infinity } };
     for (let each = element; each && each !== document.body; each = each.parentElement) {

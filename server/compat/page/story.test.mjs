@@ -1,5 +1,5 @@
-// The story that a newcomer plays, with real servers: write, kill the leader, see why another leads, and lose nothing.
-// Then the record of that is played. With PICTURE=file.png, the page is painted as the README has it.
+// A new user's first steps, with real servers: write a key, kill the leader, see the failover explained, and read the key back.
+// The recording is then replayed. With PICTURE=file.png, the test also saves the README's screenshot.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -15,7 +15,7 @@ let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
-/** Starts the program, opens the page that it names, and ends both after `use`. */
+/** Starts the binary, opens the URL that it prints, and closes both after `use`. */
 async function withProgram(args, use) {
   const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = new Promise(resolve => child.on('exit', resolve));
@@ -41,10 +41,10 @@ async function addressIn(output) {
       return address.trim();
     }
   }
-  throw new Error('the program names no page');
+  throw new Error('the program printed no dashboard URL');
 }
 
-/** Paints the page for the README, if somebody wants that. */
+/** Saves the README's screenshot if `PICTURE` is set. */
 async function paint(page) {
   if (!process.env.PICTURE) return;
   await page.evaluate(() => { document.activeElement.blur(); scrollTo(0, 0); });
@@ -53,14 +53,14 @@ async function paint(page) {
 
 const logs = page => page.locator('td.log .hidden').allInnerTexts();
 
-test('a newcomer writes, kills the leader, and sees why another one leads', { timeout: 120_000 }, async () => {
+test('a new user writes a key, kills the leader and sees the failover explained', { timeout: 120_000 }, async () => {
   const dir = mkdtempSync(join(tmpdir(), 'little-raft-story-'));
   try {
     await withProgram(['demo', '--no-tour', '--dir', dir], async page => {
       const heading = text => page.getByRole('heading', { name: text }).first().waitFor();
       const button = name => page.getByRole('button', { name, exact: true });
-      const answers = page.getByRole('log', { name: 'Answers' });
-      await heading('All is well');
+      const answers = page.getByRole('log', { name: 'Responses' });
+      await heading('Healthy:');
 
       const before = await logs(page);
       await button('Put').click();
@@ -72,27 +72,27 @@ test('a newcomer writes, kills the leader, and sees why another one leads', { ti
 
       const leader = await page.locator('tr.leader th').innerText();
       await button(`Kill ${leader}`).click();
-      await heading('1 of 3 is down: writes go on');
+      await heading('1 of 3 is down: writes continue');
       const why = page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` });
       await why.getByText(`Replica ${leader} was killed (SIGKILL).`).waitFor();
-      await why.getByText(`campaigns: the leader, replica ${leader}, was silent for`).waitFor();
+      await why.getByText(`started an election: no message from leader replica ${leader} for`).waitFor();
       await paint(page);
       await button('Get').click();
       await answers.getByText('greeting = hello').waitFor();
 
       await button(`Start ${leader}`).click();
-      await heading('All is well');
+      await heading('Healthy:');
       await page.waitForFunction(() => new Set([...document.querySelectorAll('td.log .hidden')].map(each => each.textContent)).size === 1);
       await button('Get').click();
       await answers.getByText('greeting = hello').nth(1).waitFor();
     });
 
     await withProgram(['play', ...['1', '2', '3'].map(name => join(dir, name))], async page => {
-      const events = page.getByRole('list', { name: 'What happened' });
-      const cause = events.getByRole('button', { name: /campaigns: the leader, .+, was silent/ }).first();
+      const events = page.getByRole('list', { name: 'Events' });
+      const cause = events.getByRole('button', { name: /started an election: no message from leader / }).first();
       await cause.click();
       await cause.and(page.locator('[aria-current]')).waitFor();
-      const slider = await page.getByRole('slider', { name: 'Moment' }).elementHandle();
+      const slider = await page.getByRole('slider', { name: 'Position' }).elementHandle();
       const there = Number(await slider.inputValue());
       const isAt = moment => page.waitForFunction(([input, moment]) => Number(input.value) === moment, [slider, moment]);
       await page.getByRole('button', { name: 'Step', exact: true }).click();

@@ -1,4 +1,4 @@
-// The list of events stays fast when it's long, and shows the past without a doubt.
+// The event timeline stays fast when it is long, and clearly marks historical views.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
@@ -8,8 +8,8 @@ let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
-test('a click on one of 10,000 events is answered within 200 ms', () => withPage(browser, { events: 10000 }, {}, async page => {
-  const list = page.getByRole('list', { name: 'What happened' });
+test('a click on one of 10,000 events renders within 200 ms', () => withPage(browser, { events: 10000 }, {}, async page => {
+  const list = page.getByRole('list', { name: 'Events' });
   await list.locator('li[aria-setsize="10000"]').first().waitFor();
   const times = [];
   for (const at of [1, 2, 3, 4, 5]) times.push(await list.getByRole('button').nth(at).evaluate(clickAndWait));
@@ -17,36 +17,36 @@ test('a click on one of 10,000 events is answered within 200 ms', () => withPage
   assert.ok(times[2] < 200, `clicks took ${times.map(Math.round)} ms`);
 }));
 
-/** Runs in the page. Returns the time from a click to the picture that shows its moment. */
+/** Runs in the browser. Returns the time from a click until its frame is painted. */
 async function clickAndWait(button) {
   const picture = () => new Promise(requestAnimationFrame);
   const start = performance.now();
   button.click();
   while (!button.matches('[aria-current]') || !document.querySelector('.past')) await picture();
-  // The next callback comes after the picture with the change was painted.
+  // The next callback runs after the frame with the change has been painted.
   await picture();
   return performance.now() - start;
 }
 
-test('an event shows its moment, and a button leads back', () => withPage(browser, {}, {}, async page => {
-  const killed = page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: 'ben was killed' }).first();
+test('clicking an event shows its frame, and a button returns to the live view', () => withPage(browser, {}, {}, async page => {
+  const killed = page.getByRole('list', { name: 'Events' }).getByRole('button', { name: 'ben was killed' }).first();
   await killed.click();
-  await page.getByText('You see the past').waitFor();
-  await page.getByRole('heading', { name: 'No leader: 2 of 3 answer' }).waitFor();
-  await page.getByRole('button', { name: 'Back to now' }).click();
-  await page.getByRole('heading', { name: 'All is well' }).waitFor();
-  assert.equal(await page.getByText('You see the past').count(), 0);
+  await page.getByText('Viewing history').waitFor();
+  await page.getByRole('heading', { name: 'No leader: 2 of 3 online' }).waitFor();
+  await page.getByRole('button', { name: 'Back to live' }).click();
+  await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
+  assert.equal(await page.getByText('Viewing history').count(), 0);
 }));
 
-test('filters leave only what fits', () => withPage(browser, {}, {}, async page => {
+test('filters show only matching events', () => withPage(browser, {}, {}, async page => {
   await page.getByRole('combobox', { name: 'Replica' }).selectOption('ada');
-  await page.getByRole('combobox', { name: 'Kind' }).selectOption('Elections');
-  const events = page.getByRole('list', { name: 'What happened' }).getByRole('button');
+  await page.getByRole('combobox', { name: 'Type' }).selectOption('Elections');
+  const events = page.getByRole('list', { name: 'Events' }).getByRole('button');
   await page.waitForFunction(() => [...document.querySelectorAll('.long .said')].every(each => /^Elections: ada /.test(each.textContent)));
   assert.ok(await events.count() > 0);
 }));
 
-test('the page says why the leader changed', () => withPage(browser, {}, {}, async page => {
+test('the dashboard explains why the leader changed', () => withPage(browser, {}, {}, async page => {
   const change = page.getByRole('region', { name: 'Why the leader changed from ada to ben' });
   const reasons = await change.getByRole('listitem').allInnerTexts();
   assert.match(reasons[0], /ada was killed/);

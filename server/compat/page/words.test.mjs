@@ -1,4 +1,4 @@
-// Both languages say the same things.
+// Checks that both languages define the same strings.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,6 +1,6 @@
-"""Moves PostgreSQL to its standby with Patroni, over Little Raft or etcd: `main.py ours|etcd BINARY`.
+"""Tests PostgreSQL failover with Patroni on Little Raft or etcd: `main.py ours|etcd BINARY`.
 
-Needs root, for the network namespaces. All traffic stays on them.
+Requires root to create network namespaces. All traffic stays inside them.
 """
 
 import contextlib
@@ -40,11 +40,11 @@ def main(kind, binary):
         finally:
             client.stop()
         client.check(primary_of(databases))
-    print(f"{kind}: after its primary's death PostgreSQL can be written to again in {seconds:.1f} s")
+    print(f"{kind}: PostgreSQL was writable again {seconds:.1f} s after its primary failed")
 
 
 def kill_leaders(store, databases):
-    """PostgreSQL doesn't notice that the store loses its leader again and again."""
+    """Checks that repeated leader failures in the store do not affect PostgreSQL."""
     primary = primary_of(databases)
     timeline = primary.timeline()
     for _ in range(KILLS):
@@ -54,35 +54,39 @@ def kill_leaders(store, databases):
         store.start(leader)
         until("the killed member is back", 20, lambda: store.healthy(leader))
     assert (primary_of(databases), primary.timeline()) == (primary, timeline)
-    print(f"ok the timeline is the same after {KILLS} killed leaders")
+    print(f"ok the timeline is unchanged after {KILLS} leader failures")
 
 
 def cut_off_primary(databases):
-    """A primary that reaches nobody gives up before the standby takes over. Then it follows."""
+    """Checks that a partitioned primary steps down before the standby is promoted, and later
+    rejoins as a standby.
+    """
     old = primary_of(databases)
     [new] = {*databases} - {old}
     start = time.monotonic()
     old.host.cut_off()
-    until("the standby replaces a primary that is cut off", 60, new.writable)
-    print(f"ok the standby replaced a primary that was cut off, after {time.monotonic() - start:.1f} s")
+    until("the standby replaces the partitioned primary", 60, new.writable)
+    print(f"ok the standby replaced the partitioned primary after {time.monotonic() - start:.1f} s")
     old.host.connect()
-    until("the old primary follows", 90, lambda: synchronous(databases))
-    print("ok the old primary follows")
+    until("the old primary rejoins as a standby", 90, lambda: synchronous(databases))
+    print("ok the old primary rejoined as a standby")
 
 
 def kill_primary(store, databases):
-    """The whole machine dies, and the store's leader with it. Returns the seconds until the standby takes a write."""
+    """Kills the host that runs both the primary and the store's leader. Returns the seconds
+    until the standby accepts a write.
+    """
     old = primary_of(databases)
     [new] = {*databases} - {old}
     store.lead(old.host)
     start = time.monotonic()
     old.host.die()
-    until("the standby replaces a dead primary", 35, new.writable)
+    until("the standby replaces the failed primary", 35, new.writable)
     return time.monotonic() - start
 
 
 class Store:
-    """Three members of etcd, or two of Little Raft and a witness."""
+    """Three etcd members, or two Little Raft members and a witness."""
 
     def __init__(self, kind, binary, hosts, directory):
         self.command = [binary] if kind == "etcd" else [binary, "serve", "--initial-witnesses", "three"]
@@ -108,13 +112,13 @@ class Store:
         self.processes[host].wait()
 
     def ask(self, host, *command):
-        """What etcdctl prints, or nothing if it fails."""
+        """Runs etcdctl and returns its output, which is empty on failure."""
         command = ["etcdctl", "--command-timeout=1s", f"--endpoints={host.address}:2379", *command]
         command = ["ip", "netns", "exec", self.hosts[2].namespace, "env", "ETCDCTL_API=3", *command]
         return subprocess.run(command, capture_output=True, text=True).stdout
 
     def status(self, host):
-        """The member's ID in hexadecimal, and whether it leads."""
+        """Returns the member's hexadecimal ID and whether it is the leader."""
         fields = self.ask(host, "endpoint", "status").split(", ")
         return (fields[1], fields[4] == "true") if len(fields) > 4 else (None, False)
 
@@ -125,15 +129,15 @@ class Store:
         return host is self.witness or "OK" in self.ask(host, "put", "health", "")
 
     def lead(self, host):
-        """Makes this host's member the leader."""
+        """Transfers leadership to the member on this host."""
         leader = self.leader()
         if leader is not host:
             self.ask(leader, "move-leader", self.status(host)[0])
-            until(f"{host.name} leads", 10, lambda: self.leader() is host)
+            until(f"{host.name} is the leader", 10, lambda: self.leader() is host)
 
 
 class Database:
-    """PostgreSQL under Patroni, set up as docs/how-to/patroni.md says."""
+    """PostgreSQL managed by Patroni, configured as in docs/how-to/patroni.md."""
 
     def __init__(self, host, directory):
         self.host = host
@@ -148,7 +152,9 @@ class Database:
         host.start(directory / f"patroni-{host.name}.log", *user, "env", f"HOME={self.directory}", patroni, settings)
 
     def settings(self):
-        """Those of the page, with folders of our own and without passwords on this machine."""
+        """Returns the settings from the guide, with temporary directories and passwordless local
+        access.
+        """
         page = pathlib.Path("docs/how-to/patroni.md").read_text()
         settings = yaml.safe_load(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])
         settings["name"] = self.host.name
@@ -156,13 +162,13 @@ class Database:
             settings[part][key] = settings[part][key].replace("10.0.0.1", self.host.address)
         postgresql = settings["postgresql"]
         postgresql["data_dir"] = str(self.directory / "data")
-        # The client's writes fail on the standby all the time, and that is no news.
+        # Do not log the client's writes that fail on the standby, which are expected.
         postgresql["parameters"] = {"unix_socket_directories": str(self.directory), "log_min_messages": "log"}
         postgresql["pg_hba"][0] = "local all postgres trust"
         return settings
 
     def connect(self):
-        """Reaches it from outside of its network."""
+        """Connects over the Unix socket, bypassing the simulated network."""
         connection = psycopg2.connect(host=str(self.directory), user="postgres", dbname="postgres", connect_timeout=5)
         connection.autocommit = True
         return connection
@@ -184,7 +190,7 @@ class Database:
 
 
 class Client:
-    """Writes numbers all the time, and looks for a second primary."""
+    """Writes numbers continuously and watches for two simultaneous primaries."""
 
     def __init__(self, databases):
         self.databases = databases
@@ -210,28 +216,30 @@ class Client:
                     connection = None
 
     def look(self):
-        """Two are primaries at once if the first still is one after the second was asked."""
+        """Detects split brain: the first database is primary both before and after the second
+        one is.
+        """
         first, second = (Role(database) for database in self.databases)
         while not self.stopping.wait(0.05):
             if first.primary() and second.primary() and first.primary():
                 self.seconds.append(time.time())
 
     def stop(self):
-        assert self.stopping.is_set() or all(thread.is_alive() for thread in self.threads), "a thread of the client has failed"
+        assert self.stopping.is_set() or all(thread.is_alive() for thread in self.threads), "a client thread failed"
         self.stopping.set()
         for thread in self.threads:
             thread.join(30)
 
     def check(self, primary):
-        assert not self.seconds, f"there were two primaries, {len(self.seconds)} times"
+        assert not self.seconds, f"two primaries were observed {len(self.seconds)} times"
         kept = primary.query("SELECT array_agg(number) FROM numbers")
         lost = {*self.acknowledged} - {*kept}
-        assert not lost, f"lost, though acknowledged: {sorted(lost)}"
-        print(f"ok there was one primary at a time, and none of {len(self.acknowledged)} acknowledged rows is lost")
+        assert not lost, f"acknowledged rows were lost: {sorted(lost)}"
+        print(f"ok there was one primary at a time, and none of {len(self.acknowledged)} acknowledged rows was lost")
 
 
 class Role:
-    """Asks one database again and again."""
+    """Polls the role of one database."""
 
     def __init__(self, database):
         self.database, self.connection = database, None
@@ -252,7 +260,7 @@ def primary_of(databases):
 
 
 def synchronous(databases):
-    """Whether Patroni would make the standby a primary without loss. Its word counts where the primary is."""
+    """Returns whether Patroni on the primary's host reports a synchronous standby."""
     for host in (database.host for database in databases if Role(database).primary()):
         ask = ["curl", "--silent", "--max-time", "2", f"http://{host.address}:8008/cluster"]
         answer = subprocess.run(["ip", "netns", "exec", host.namespace, *ask], capture_output=True).stdout
@@ -272,7 +280,7 @@ def show_logs(directory):
 def until(what, seconds, condition):
     end = time.monotonic() + seconds
     while not condition():
-        assert time.monotonic() < end, f"not within {seconds} s: {what}"
+        assert time.monotonic() < end, f"timed out after {seconds} s waiting until {what}"
         time.sleep(0.05)
 
 

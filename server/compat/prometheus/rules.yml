@@ -1,20 +1,21 @@
-# Rules for Prometheus: what to watch of a cluster, and when to wake somebody. docs/reference/metrics.md explains them.
+# Prometheus recording and alerting rules for a cluster. See docs/reference/metrics.md.
 #
-# They expect the members under the job name `little-raft`, and `serve --metrics extensive` for the times of calls.
+# The rules expect the job name `little-raft`. Request latencies require
+# `serve --metrics extensive`.
 groups:
   - name: little-raft-values
     rules:
-      # Where the time of a write goes. Each stage begins where the one before it ends.
+      # Write latency by stage. Each stage starts where the previous one ends.
       - record: instance_stage:little_raft_write_seconds:p99
         expr: histogram_quantile(0.99, sum by (job, instance, stage, le) (rate(little_raft_write_stage_seconds_bucket[5m])))
       - record: instance:etcd_wal_fsync_seconds:p99
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])))
       - record: instance:etcd_backend_commit_seconds:p99
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m])))
-      # Only the leader measures the way to the others.
+      # Only the leader measures round-trip times.
       - record: instance_to:etcd_round_trip_seconds:p99
         expr: histogram_quantile(0.99, sum by (job, instance, To, le) (rate(etcd_network_peer_round_trip_time_seconds_bucket[5m])))
-      # Streams live as long as their clients, so they say nothing here.
+      # Streams are excluded, because they last as long as their clients.
       - record: instance:grpc_unary_seconds:p99
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(grpc_server_handling_seconds_bucket{grpc_type="unary"}[5m])))
 
@@ -55,87 +56,87 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Only {{ $value }} members run: nothing can be written"
+          summary: "Quorum is lost (members up: {{ $value }}); the cluster cannot accept writes"
       - alert: LittleRaftMemberDown
         expr: up{job="little-raft"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} doesn't answer: one more loss may stop the cluster"
+          summary: "{{ $labels.instance }} is down; another failure may cause a loss of quorum"
       - alert: LittleRaftNoLeader
         expr: etcd_server_has_leader == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no leader; its log says why"
+          summary: "{{ $labels.instance }} has no leader; check its log"
       - alert: LittleRaftManyElections
         expr: job:etcd_leader_changes:increase15m >= 4
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanize }} new leaders in 15 minutes: look at the disks, the network and the processors"
+          summary: "{{ $value | humanize }} leader changes in 15 minutes; check disk latency, the network and CPU load"
       - alert: LittleRaftPeerUnreachable
         expr: instance_to:etcd_peer_failures:rate5m > 0 unless on (job) (up{job="little-raft"} == 0)
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} can't reach {{ $labels.To }}, though all members run"
+          summary: "{{ $labels.instance }} cannot reach {{ $labels.To }}, although all members are up"
       - alert: LittleRaftSlowDisk
         expr: instance:etcd_wal_fsync_seconds:p99 > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Every hundredth flush of {{ $labels.instance }}'s log takes {{ $value | humanizeDuration }}"
+          summary: "p99 WAL fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
       - alert: LittleRaftSlowNetwork
         expr: instance_to:etcd_round_trip_seconds:p99 > 0.15
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.To }} answers {{ $labels.instance }} after {{ $value | humanizeDuration }}"
+          summary: "p99 round-trip time from {{ $labels.instance }} to {{ $labels.To }} is {{ $value | humanizeDuration }}"
       - alert: LittleRaftSlowCalls
         expr: instance:grpc_unary_seconds:p99 > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Every hundredth call to {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
+          summary: "p99 request latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
       - alert: LittleRaftCallsFail
         expr: instance:grpc_failures:ratio_rate5m > 0.05
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.instance }} fail"
+          summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.instance }} are failing"
       - alert: LittleRaftWritesFail
         expr: instance:etcd_proposals_failed:rate5m > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} can't get {{ $value | humanize }} writes a second committed"
+          summary: "{{ $value | humanize }} proposals per second are failing on {{ $labels.instance }}"
       - alert: LittleRaftWritesPileUp
         expr: instance:etcd_proposals_pending:min5m > 100
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} writes or more have waited on {{ $labels.instance }} all the time"
+          summary: "At least {{ $value }} proposals have been pending on {{ $labels.instance }} for 5 minutes"
       - alert: LittleRaftLags
         expr: instance:etcd_unapplied:entries > 5000
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} entries behind: its readers wait"
+          summary: "{{ $labels.instance }} has {{ $value }} committed entries to apply, which delays reads"
       - alert: LittleRaftQuota
         expr: instance:etcd_quota_used:ratio > 0.8
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota: at 100 % it refuses writes"
+          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its storage quota; writes are rejected at 100%"
       - alert: LittleRaftCertificateEnds
         expr: (little_raft_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
         labels: {severity: warning}
         annotations:
-          summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} has {{ $value | humanize }} days left: renew it"
+          summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanize }} days"
       - alert: LittleRaftArchiveIsBehind
-        expr: max by (job) (little_raft_archive_behind_since_timestamp_seconds) > 0
+        expr: max by (job) (little_raft_archive_lagging_since_timestamp_seconds) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Nothing was archived since {{ $value | humanizeTimestamp }}: the members' logs say why"
+          summary: "Nothing has been archived since {{ $value | humanizeTimestamp }}; check the members' logs"

@@ -1,8 +1,8 @@
-# `promtool test rules rules_test.yml`: three members in trouble, and the alerts that follow.
+# Unit tests for the alerts. Run with `promtool test rules rules_test.yml`.
 rule_files: [rules.yml]
 evaluation_interval: 1m
 tests:
-  - name: one member is down, and the others can't reach it
+  - name: one member is down and unreachable
     interval: 1m
     input_series:
       - series: up{job="little-raft", instance="a"}
@@ -19,7 +19,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: little-raft, instance: c}
             exp_annotations:
-              summary: "c doesn't answer: one more loss may stop the cluster"
+              summary: "c is down; another failure may cause a loss of quorum"
       - alertname: LittleRaftNoMajority
         eval_time: 25m
       - alertname: LittleRaftPeerUnreachable
@@ -40,9 +40,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: little-raft}
             exp_annotations:
-              summary: "Only 1 members run: nothing can be written"
+              summary: "Quorum is lost (members up: 1); the cluster cannot accept writes"
 
-  - name: all run, and a link is cut, a disk is slow, and the quota is nearly used
+  - name: all members are up, but a link is down, a disk is slow and the quota is nearly used up
     interval: 1m
     input_series:
       - series: up{job="little-raft", instance="a"}
@@ -65,21 +65,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: little-raft, instance: a, To: "3"}
             exp_annotations:
-              summary: "a can't reach 3, though all members run"
+              summary: "a cannot reach 3, although all members are up"
       - alertname: LittleRaftSlowDisk
         eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: warning, job: little-raft, instance: a}
             exp_annotations:
-              summary: "Every hundredth flush of a's log takes 509.4ms"
+              summary: "p99 WAL fsync latency on a is 509.4ms"
       - alertname: LittleRaftQuota
         eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: critical, job: little-raft, instance: a}
             exp_annotations:
-              summary: "a has used 90% of its quota: at 100 % it refuses writes"
+              summary: "a has used 90% of its storage quota; writes are rejected at 100%"
 
-  - name: one certificate ends after 29 days, and one after 31
+  - name: certificates that expire in 29 and 31 days
     interval: 1m
     input_series:
       - series: little_raft_certificate_expiry_timestamp_seconds{job="little-raft", instance="a", file="a.pem"}
@@ -92,14 +92,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: little-raft, instance: a, file: a.pem}
             exp_annotations:
-              summary: "A certificate in a.pem on a has 29 days left: renew it"
+              summary: "A certificate in a.pem on a expires in 29 days"
 
-  - name: the archive is behind from the fifth minute on
+  - name: the archive lags from the fifth minute
     interval: 1m
     input_series:
-      - series: little_raft_archive_behind_since_timestamp_seconds{job="little-raft", instance="a"}
+      - series: little_raft_archive_lagging_since_timestamp_seconds{job="little-raft", instance="a"}
         values: 0x4 240x5
-      - series: little_raft_archive_behind_since_timestamp_seconds{job="little-raft", instance="b"}
+      - series: little_raft_archive_lagging_since_timestamp_seconds{job="little-raft", instance="b"}
         values: 0x10
     alert_rule_test:
       - alertname: LittleRaftArchiveIsBehind
@@ -109,4 +109,4 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: little-raft}
             exp_annotations:
-              summary: "Nothing was archived since 1970-01-01 00:04:00 +0000 UTC: the members' logs say why"
+              summary: "Nothing has been archived since 1970-01-01 00:04:00 +0000 UTC; check the members' logs"

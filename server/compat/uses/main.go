@@ -1,4 +1,4 @@
-// What people build on the server, with etcd's own Go client. The code in docs/how-to/recipes.md is from here.
+// Common use cases with etcd's Go client. docs/how-to/recipes.md quotes this file.
 package main
 
 import (

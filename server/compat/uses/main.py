@@ -1,4 +1,4 @@
-"""What people build on the server, with the Python package etcd3gw. The code in docs/how-to/recipes.md is from here."""
+"""Common use cases with the Python package etcd3gw. docs/how-to/recipes.md quotes this file."""
 
 import sys
 import time

@@ -1,4 +1,4 @@
-//! What people build on the server, with the crate `etcd-client`. The code in docs/how-to/recipes.md is from here.
+//! Common use cases with the `etcd-client` crate. docs/how-to/recipes.md quotes this file.
 
 use etcd_client::{
     Client, Error, GetOptions, LockOptions, PutOptions, ResignOptions, WatchOptions,
@@ -16,15 +16,15 @@ async fn main() -> Result<(), Error> {
 
 async fn config_center(mut client: Client) -> Result<(), Error> {
     let good = client.put("config/limit", "100", None).await?;
-    let good = good.header().expect("a header").revision();
+    let good = good.header().expect("missing header").revision();
     let options = WatchOptions::new().with_prefix();
     let options = options.with_start_revision(good + 1);
     let mut changes = client.watch("config/", Some(options)).await?;
 
     client.put("config/limit", "0", None).await?;
     while let Some(answer) = changes.message().await? {
-        let Some(change) = answer.events().first().and_then(|it| it.kv()) else {
-            continue; // the first answer says that the watch has begun
+        let Some(change) = answer.events().first().and_then(|e| e.kv()) else {
+            continue; // the first response only confirms the watch
         };
         println!("{} is now {}", change.key_str()?, change.value_str()?);
         break;
@@ -69,9 +69,9 @@ async fn election(mut client: Client) -> Result<(), Error> {
     let lease = client.lease_grant(10, None).await?.id();
     let won = client.campaign("leader", "one", lease).await?;
     let leader = client.leader("leader").await?;
-    let name = leader.kv().expect("a leader").value_str()?;
+    let name = leader.kv().expect("missing leader").value_str()?;
     println!("the leader is {name}"); // as long as it keeps the lease alive
-    let key = won.leader().expect("its key").clone();
+    let key = won.leader().expect("missing leader key").clone();
     let resign = ResignOptions::new().with_leader(key);
     client.resign(Some(resign)).await?;
     client.lease_revoke(lease).await?;

@@ -1,4 +1,4 @@
-//! The answers to browsers.
+//! HTTP handlers for the dashboard.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -17,7 +17,8 @@ use serde::Serialize;
 
 use crate::frame::{Recording, Text};
 
-/// The page may load only what is beside it, and no other page may frame it. So a text from a log can't become a script.
+/// The content security policy. It allows only same-origin resources and forbids framing, so that
+/// text from a log cannot be executed as a script.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -25,26 +26,26 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
 #[folder = "web"]
 struct Web;
 
-/// The facts that the page needs before it shows anything.
+/// The configuration that the dashboard loads at startup.
 #[derive(Clone, Debug, Serialize)]
 pub struct About {
-    /// Its use.
+    /// The mode of the dashboard.
     pub mode: Mode,
-    /// The addresses of the servers for clients.
+    /// The client addresses of the servers.
     pub endpoints: Vec<String>,
-    /// The most replicas.
+    /// The maximum number of replicas.
     pub seats: usize,
 }
 
-/// The use of the page.
+/// The mode of the dashboard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
-    /// To watch a group.
+    /// Displays a live cluster.
     Watch,
-    /// To watch a group, and to do something to it.
+    /// Displays a live cluster and allows actions on it.
     Demo,
-    /// To step through a recording.
+    /// Replays a recording.
     Play,
 }
 
@@ -55,20 +56,20 @@ struct Whole {
     recordings: Vec<Listed>,
 }
 
-/// A recording that is part of the page.
+/// A recording that is bundled with the dashboard.
 #[derive(Serialize)]
 struct Listed {
     file: String,
     title: Text,
 }
 
-/// Returns the page's files, and what they need to know.
+/// Returns a router that serves the dashboard's static files and configuration.
 pub fn files(about: About) -> Router {
     let whole = Whole {
         about,
         recordings: recordings(),
     };
-    let whole = serde_json::to_value(whole).expect("it has only texts and numbers");
+    let whole = serde_json::to_value(whole).expect("value should serialize to JSON");
     Router::new()
         .route("/", get(|| async { file("index.html") }))
         .route("/about", get(move || async move { Json(whole) }))
@@ -79,31 +80,31 @@ pub fn files(about: About) -> Router {
         .layer(map_response(guarded))
 }
 
-/// Returns the page for a run that is over.
+/// Returns a router that serves the dashboard for a recording.
 pub fn play(recording: &Recording) -> Router {
     let about = About {
         mode: Mode::Play,
         endpoints: Vec::new(),
         seats: 0,
     };
-    let recording = serde_json::to_string(recording).expect("it has only texts and numbers");
+    let recording = serde_json::to_string(recording).expect("value should serialize to JSON");
     let recording: axum::body::Bytes = recording.into();
     let answer = || async move { ([(header::CONTENT_TYPE, "application/json")], recording) };
     files(about).route("/recording", get(answer))
 }
 
-/// Returns an answer that goes on for as long as there are values.
+/// Returns a response that streams `values` as server-sent events.
 pub fn events<T: Serialize>(values: impl Stream<Item = T> + Send + 'static) -> Response {
     let event = |value: T| {
         let event = Event::default().json_data(value);
-        Ok::<_, Infallible>(event.expect("it has only texts and numbers"))
+        Ok::<_, Infallible>(event.expect("value should serialize to JSON"))
     };
     let sent = Sse::new(values.map(event)).keep_alive(KeepAlive::default());
     sent.into_response()
 }
 
-/// Returns the same answers, for the browsers of this machine only. Other web pages may give their names this machine's address, so
-/// requests must name `own`, the port's address.
+/// Restricts a router to requests whose `Host` and `Origin` headers match the local address `own`,
+/// which prevents DNS rebinding and cross-origin requests.
 pub fn only_from_here(answers: Router, own: SocketAddr) -> Router {
     answers.layer(from_fn_with_state(own, refuse_others))
 }
@@ -111,7 +112,7 @@ pub fn only_from_here(answers: Router, own: SocketAddr) -> Router {
 async fn refuse_others(State(own): State<SocketAddr>, request: Request, next: Next) -> Response {
     match is_own(own, request.headers()) {
         true => next.run(request).await,
-        false => (StatusCode::FORBIDDEN, "only this page itself may ask\n").into_response(),
+        false => (StatusCode::FORBIDDEN, "requests from other hosts or origins are not allowed\n").into_response(),
     }
 }
 
@@ -128,7 +129,7 @@ fn recordings() -> Vec<Listed> {
     let files = Web::iter().filter_map(|path| {
         let file = path.strip_prefix("recordings/")?.to_owned();
         let recording = serde_json::from_slice::<Recording>(&Web::get(&path)?.data);
-        let title = recording.expect("a test has read it").title;
+        let title = recording.expect("bundled recording should be valid").title;
         Some(Listed { file, title })
     });
     files.collect()
@@ -136,7 +137,7 @@ fn recordings() -> Vec<Listed> {
 
 fn file(name: &str) -> Response {
     let Some(EmbeddedFile { data, .. }) = Web::get(name) else {
-        return (StatusCode::NOT_FOUND, "there is no such file\n").into_response();
+        return (StatusCode::NOT_FOUND, "not found\n").into_response();
     };
     let kind = match name.rsplit_once('.').map(|(_, ending)| ending) {
         Some("html") => "text/html; charset=utf-8",
@@ -186,11 +187,11 @@ mod tests {
     #[test]
     fn every_recording_can_be_read_and_is_small() {
         for path in Web::iter().filter(|path| path.starts_with("recordings/")) {
-            let file = Web::get(&path).expect("it was listed");
+            let file = Web::get(&path).expect("listed file should exist");
             assert!(file.data.len() < 200_000, "{path} is too large");
             let recording = serde_json::from_slice::<Recording>(&file.data);
             let recording = recording.unwrap_or_else(|error| panic!("{path}: {error}"));
-            assert!(!recording.frames.is_empty(), "{path} has no moments");
+            assert!(!recording.frames.is_empty(), "{path} has no frames");
         }
     }
 }

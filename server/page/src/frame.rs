@@ -1,22 +1,24 @@
-//! The page is a function of one value: a [`Frame`] has all that is shown at a moment.
+//! The dashboard's data model. A [`Frame`] contains everything that is displayed for one point in
+//! time.
 //!
-//! All times are in milliseconds. Moments count from 1970, or from the start of a simulated run.
+//! All times are in milliseconds. Timestamps are relative to the Unix epoch, or to the start of a
+//! simulated run.
 
 use serde::{Deserialize, Serialize};
 
-/// A run that is over: the page steps through it.
+/// A completed run that the dashboard can replay.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Recording {
-    /// Its name.
+    /// The title.
     pub title: Text,
-    /// Its story in a few sentences. Empty if there is nothing to say.
+    /// A short description, which may be empty.
     #[serde(default)]
     pub about: Text,
-    /// The moments, in order.
+    /// The frames, in time order.
     pub frames: Vec<Frame>,
 }
 
-/// A text in the languages of the page.
+/// A text in each of the dashboard's languages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Text {
     /// English.
@@ -25,116 +27,117 @@ pub struct Text {
     pub zh: String,
 }
 
-/// A group at one moment.
+/// The state of a cluster at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Frame {
-    /// The moment.
+    /// The timestamp.
     pub time: f64,
-    /// The replicas, by name.
+    /// The replicas, sorted by name.
     pub replicas: Vec<Replica>,
-    /// The messages on their way. Only a recording knows them.
+    /// The messages in flight. Only available in recordings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<Message>,
-    /// The events since the frame before.
+    /// The events since the previous frame.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<PageEvent>,
 }
 
-/// A replica at one moment.
+/// The state of a replica at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Replica {
-    /// Its id, as texts have it.
+    /// The ID, formatted as in event texts.
     pub id: String,
-    /// Its name, which is shorter.
+    /// The display name.
     pub name: String,
-    /// Its state in the algorithm.
+    /// The Raft state.
     pub state: State,
-    /// Its part in the group.
+    /// The membership role.
     pub part: Part,
-    /// The condition of its process.
+    /// The condition of the process.
     pub condition: Condition,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// The id of the leader that it knows.
+    /// The ID of the current leader, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// Its log.
+    /// The log positions.
     pub log: Log,
-    /// The time until it starts an election. A leader has none.
+    /// The election timer, or `None` on a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timer: Option<Timer>,
-    /// The followers that answer, if it leads.
+    /// The followers that are responding, if this replica is the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub followers: Vec<Follower>,
-    /// Its measurements of the last second.
+    /// The metrics for the last second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub figures: Option<Figures>,
-    /// The time since which nothing was archived, if it writes an archive and that is behind.
+    /// The time since which archiving has made no progress, if this replica writes an archive that
+    /// is lagging.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_behind_since: Option<f64>,
 }
 
-/// The server states (Raft, figure 4), and the question before a candidacy.
+/// The server states (Raft, Figure 4), plus the pre-vote phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum State {
     /// Follows a leader, or waits for one.
     #[default]
     Follower,
-    /// Asks whether it would be elected.
+    /// Runs a pre-vote to check whether it could win an election.
     PreCandidate,
-    /// Asks for votes.
+    /// Requests votes.
     Candidate,
-    /// Leads.
+    /// Accepts writes and replicates the log.
     Leader,
 }
 
-/// A replica's part in its group.
+/// A replica's membership role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Part {
-    /// It votes, and has all data.
+    /// Votes and stores all data.
     #[default]
     Voter,
-    /// It gets all data, and doesn't vote.
+    /// Stores all data but does not vote.
     Learner,
-    /// It votes, and has no data.
+    /// Votes but stores no data.
     Witness,
-    /// It isn't a member, or not yet.
+    /// Is not currently a member.
     None,
 }
 
-/// The condition of a replica's process, as far as anybody knows.
+/// The last known condition of a replica's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Condition {
-    /// It answers.
+    /// The replica is responding.
     #[default]
     Runs,
-    /// It doesn't answer. The frame has the last that was known of it.
+    /// The replica is not responding. The frame contains its last known state.
     Silent,
-    /// It was started, and doesn't answer yet.
+    /// The replica was started but is not responding yet.
     Starts,
-    /// Its process was paused.
+    /// The process is paused.
     Paused,
-    /// It runs, and no message reaches it or leaves it.
+    /// The process is running but partitioned from its peers.
     CutOff,
-    /// It doesn't run.
+    /// The process is not running.
     Down,
 }
 
-/// A replica's log, by indexes: `applied` <= `committed`, and `flushed` <= `written`.
+/// The positions in a replica's log, with `applied <= committed` and `flushed <= written`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Log {
-    /// The last entry.
+    /// The index of the last entry.
     pub written: u64,
-    /// The last entry that is durable.
+    /// The index of the last durable entry.
     pub flushed: u64,
-    /// The last entry that is known to be committed.
+    /// The index of the last entry known to be committed.
     pub committed: u64,
-    /// The last entry that the state machine has applied.
+    /// The index of the last entry applied to the state machine.
     pub applied: u64,
-    /// The terms of the last entries, the newest at the end. Only a recording knows them.
+    /// The terms of the most recent entries, oldest first. Only available in recordings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub terms: Vec<u64>,
 }
@@ -142,88 +145,89 @@ pub struct Log {
 /// An election timer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Timer {
-    /// The time since the leader was heard.
+    /// The time since the last message from the leader.
     pub elapsed: f64,
-    /// The time after which an election begins.
+    /// The election timeout.
     pub timeout: f64,
 }
 
-/// A follower, as its leader sees it.
+/// A leader's view of a follower.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Follower {
-    /// Its id.
+    /// The follower's ID.
     pub id: String,
-    /// The last entry that is durable there.
+    /// The index of the follower's last durable entry.
     pub flushed: u64,
-    /// The time from a message to its answer.
+    /// The round-trip time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round_trip: Option<f64>,
-    /// Whether it gets a snapshot first.
+    /// Whether the follower is receiving a snapshot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gets_snapshot: bool,
 }
 
-/// A replica's measurements of the last second.
+/// A replica's metrics for the last second.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Figures {
-    /// Entries that were committed.
+    /// The number of entries committed.
     pub writes: f64,
-    /// Flushes of the log.
+    /// The number of log syncs.
     pub flushes: f64,
-    /// The median of the time in each stage of a write's life: queued, flushed, committed, applied.
+    /// The median latency of each stage of a write: queued, flushed, committed and applied.
     pub stages: [f64; 4],
-    /// The median of the whole time of a write.
+    /// The median write latency.
     pub median: f64,
-    /// Of 100 writes, 99 took no longer.
+    /// The p99 write latency.
     pub p99: f64,
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Message {
-    /// The id of the sender.
+    /// The ID of the sender.
     pub from: String,
-    /// The id of the recipient.
+    /// The ID of the recipient.
     pub to: String,
-    /// Its kind, as in the paper: `RequestVote`, `AppendEntries` and so on, with `reply` behind it for replies.
+    /// The message type as named in the Raft paper, such as `RequestVote` or `AppendEntries`,
+    /// followed by `reply` for a response.
     pub kind: String,
-    /// When it was sent.
+    /// The time at which it was sent.
     pub sent: f64,
-    /// When it arrives. A lost message never does.
+    /// The time at which it arrives, or `None` if it is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub arrives: Option<f64>,
 }
 
-/// An event, as the page shows it.
+/// An event in the dashboard's timeline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PageEvent {
-    /// When it happened.
+    /// The time of the event.
     pub time: f64,
-    /// The id of the replica. Without one, it's a remark on the whole group.
+    /// The ID of the replica, or `None` if the event concerns the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<String>,
-    /// Its subject.
+    /// The category.
     pub kind: Kind,
-    /// Whether it is a reason for another leader.
+    /// Whether the event can cause a leader change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cause: bool,
-    /// A sentence without its subject, the replica. Replicas have their ids in it.
+    /// The description, which omits its subject (the replica) and refers to other replicas by ID.
     pub text: Text,
 }
 
-/// The subject of an event.
+/// The category of an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// Leaders, and the reasons for them.
+    /// Elections and their causes.
     #[default]
     Election,
-    /// The group's members.
+    /// Membership changes.
     Members,
-    /// Data that is kept or sent: disks and snapshots.
+    /// Storage and snapshots.
     Data,
-    /// Failures, and things that are ignored.
+    /// Failures and ignored input.
     Trouble,
-    /// Deeds of users, and words about the run.
+    /// User actions and commentary.
     Remark,
 }

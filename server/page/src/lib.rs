@@ -1,10 +1,10 @@
-//! The page that shows a running group, and replays what happened to it.
+//! The web dashboard, which displays a running cluster and replays recordings.
 //!
-//! - [`frame`] has what the page shows.
-//! - [`moments`] takes it from those who see it to those who watch.
-//! - [`answers`] has the page's files, and all else that a browser asks for.
+//! - [`frame`] defines the data that is displayed.
+//! - [`moments`] broadcasts frames to subscribers.
+//! - [`answers`] contains the HTTP handlers and serves the static files.
 //!
-//! The page itself is in `web`, without a build step.
+//! The front end is in the `web` directory and needs no build step.
 
 #[cfg(feature = "answers")]
 pub mod answers;

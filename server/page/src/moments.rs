@@ -1,4 +1,4 @@
-//! Moments on their way to those who watch.
+//! Broadcasts frames to subscribers.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,10 +9,10 @@ use tokio::sync::broadcast::{self, error::RecvError};
 
 use crate::frame::Frame;
 
-/// Moments that a watcher may leave unread before it loses some.
+/// The number of frames that a subscriber can lag behind before it misses some.
 const UNREAD_MAX: usize = 256;
 
-/// The moments as they come. Those in which something has happened are kept for who comes later.
+/// A broadcast channel for frames. Frames that contain events are retained for later subscribers.
 pub struct Moments {
     past: Mutex<VecDeque<Arc<Frame>>>,
     past_max: usize,
@@ -20,7 +20,7 @@ pub struct Moments {
 }
 
 impl Moments {
-    /// Creates a place for moments, which keeps `past_max` of them.
+    /// Creates a channel that retains up to `past_max` frames.
     pub fn keeping(past_max: usize) -> Self {
         Self {
             past: Mutex::default(),
@@ -29,15 +29,15 @@ impl Moments {
         }
     }
 
-    /// Returns how many watch.
+    /// Returns the number of subscribers.
     pub fn watchers(&self) -> usize {
         self.now.receiver_count()
     }
 
-    /// Tells all who watch.
+    /// Publishes a frame to all subscribers.
     pub fn tell(&self, frame: Frame) {
         let frame = Arc::new(frame);
-        // Under the lock, so that whoever begins to watch misses no moment, and gets none twice.
+        // Send while holding the lock, so that a new subscriber receives each frame exactly once.
         let mut past = self.past();
         if !frame.events.is_empty() {
             if past.len() == self.past_max {
@@ -45,11 +45,11 @@ impl Moments {
             }
             past.push_back(Arc::clone(&frame));
         }
-        // Nobody may watch.
+        // There may be no subscribers.
         let _ = self.now.send(frame);
     }
 
-    /// Returns the moments that were kept, and those that come.
+    /// Returns the retained frames and a stream of future frames.
     pub fn watch(
         &self,
     ) -> (
@@ -63,7 +63,7 @@ impl Moments {
             loop {
                 match now.recv().await {
                     Ok(frame) => return Some((frame, now)),
-                    // The next ones say how it is since.
+                    // Skip the missed frames, because each frame contains the full state.
                     Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => return None,
                 }
@@ -77,7 +77,8 @@ impl Moments {
     }
 }
 
-/// Returns the present moment, as frames have it. Each is later than the one before, also if the machine's clock is set back.
+/// Returns the current time as a frame timestamp. The result is strictly increasing, even if the
+/// system clock goes backwards.
 pub fn now() -> f64 {
     static LAST: Mutex<f64> = Mutex::new(0.0);
     let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);

@@ -1,25 +1,26 @@
-// Why the leader changed: the few events that explain it, in order.
+// Selects the events that explain the last leader change.
 
 import { leaderOf } from './history.js';
 
-/** Events longer before a leader's end aren't its cause. */
+/** Events more than this long before a leader's failure are not considered causes. */
 const BEFORE_MAX = 10 * 1000;
-/** A new leader may say so a little later than it's seen. */
+/** A new leader's election event may arrive up to this long after the change is observed. */
 const LATE_MAX = 1000;
 
-/** Returns who led before a moment, who leads now, and why. */
+/** Returns the previous and current leader at `frame`, and the events that explain the change. */
 export function lastChange({ changes, events }, frame) {
   const change = changes.findLast(({ time }) => time <= frame.time);
   if (!change) return null;
   const leads = leaderOf(frame);
   const [fallen, end] = leads ? [change.before, change.time + LATE_MAX] : [change, frame.time];
-  // What made the old leader one isn't the reason for its end.
+  // Exclude the events that led to the old leader's election.
   const begin = Math.max(fallen?.time ?? 0, (fallen?.gone ?? change.time) - BEFORE_MAX);
   const near = events.filter(({ time }) => begin < time && time <= end);
   const causes = near.filter(event => event.is_cause);
   if (!leads) return { before: change.after, after: null, why: list(causes[0], causes.at(-1)) };
   const own = near.filter(event => event.replica === change.after.id && event.kind === 'election');
-  // The first cause says what befell the old leader, and the new one's last words are that it leads.
+  // The first cause describes the old leader's failure, and the new leader's last event is its
+  // election.
   return { before: fallen?.after, after: change.after, why: list(causes[0], own.findLast(event => event.is_cause), own.at(-1)) };
 }
 

@@ -1,20 +1,20 @@
-// Numbers, times and names, as people read them.
+// Formatting of numbers, times and names.
 
-/** A moment that counts from 1970 is larger than this. A simulated run starts at zero. */
+/** Unix timestamps are larger than this, whereas simulated runs start at zero. */
 const FIRST_DATE = 1e11;
 
 export const isDate = time => time > FIRST_DATE;
 
 export const number = value => Math.round(value).toLocaleString('en-US');
 
-/** A short time, like `0.41 ms`. */
+/** Formats a short duration, such as `0.41 ms`. */
 export function short(time, units) {
   if (time >= 1000) return `${(time / 1000).toFixed(time < 10000 ? 1 : 0)} ${units.s}`;
   const digits = time < 1 ? 2 : time < 10 ? 1 : 0;
   return `${time.toFixed(digits)} ${units.ms}`;
 }
 
-/** A time, roughly, like `2 h 13 min`. */
+/** Formats a duration approximately, such as `2 h 13 min`. */
 export function long(time, units) {
   if (time < 10000) return short(time, units);
   const seconds = Math.round(time / 1000);
@@ -29,12 +29,12 @@ export function long(time, units) {
   return two.map(([value, unit]) => `${value} ${unit}`).join(' ');
 }
 
-/** The time of day, or for a simulated run the time since its start. */
+/** Formats the time of day, or the elapsed time in a simulated run. */
 export function clock(time) {
   return isDate(time) ? new Date(time).toTimeString().slice(0, 8) : `${(time / 1000).toFixed(3)} s`;
 }
 
-/** The time since the start of a recording. */
+/** Formats the time since the start of a recording. */
 export function sinceStart(time) {
   const seconds = time / 1000;
   if (seconds < 60) return `${seconds.toFixed(3)} s`;
@@ -43,11 +43,11 @@ export function sinceStart(time) {
   return `${Math.floor(seconds / 3600)}:${two((seconds / 60) % 60)}:${two(seconds % 60)}`;
 }
 
-/** The time of an event, beside many others. */
+/** Formats the time of an event for the timeline. */
 export const eventTime = (time, start) => (start === null ? clock(time) : sinceStart(time - start));
 
 /**
- * Names that fit into the drawing. Long names of one group differ in a small part: it stays, and `…` stands for the rest.
+ * Shortens names to `room` characters, replacing their common prefix and suffix with `…`.
  */
 export function shortNames(names, room) {
   if (names.every(name => name.length <= room)) return names;
@@ -63,7 +63,7 @@ export function shortNames(names, room) {
 
 const reversed = name => [...name].reverse().join('');
 
-/** The number of characters with which all names begin, up to a separator. */
+/** Returns the length of the common prefix of `names`, up to its last separator. */
 function common(names) {
   if (names.length < 2) return 0;
   let same = 0;

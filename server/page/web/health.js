@@ -1,11 +1,11 @@
-// Whether the group can write, and what is wrong with it.
+// Determines whether the cluster can accept writes, and lists its problems.
 
 import { leaderOf } from './history.js';
 
-/** A follower with this many entries less than the leader is worth a word. */
+/** The replication lag, in entries, from which a follower is reported as a problem. */
 const FAR_BEHIND = 1000;
 
-/** The verdict on a moment. Witnesses vote, so they count. */
+/** Returns the cluster's health in a frame. Witnesses count toward the quorum. */
 export function healthOf(frame) {
   const voters = frame.replicas.filter(({ part }) => part === 'voter' || part === 'witness');
   const answering = voters.filter(({ condition }) => condition === 'runs');
@@ -31,7 +31,7 @@ function verdictOf({ all, up, needed, leader }) {
   return up === all ? 'well' : 'degraded';
 }
 
-/** The weight of each verdict. */
+/** The severity of each verdict. */
 export const levels = { empty: 'wait', noMajority: 'bad', noLeader: 'wait', degraded: 'warn', well: 'good' };
 
 function problemsOf(frame, leader) {
@@ -46,5 +46,5 @@ function problemsOf(frame, leader) {
   });
 }
 
-/** Returns how many of the leader's entries aren't durable at a follower. */
+/** Returns the number of the leader's entries that are not yet durable on a follower. */
 export const behindLeader = (leader, follower) => Math.max(0, leader.log.written - follower.flushed);

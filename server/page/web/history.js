@@ -1,30 +1,30 @@
-// The moments and events of a run, in order.
+// The frames and events of a run, in time order.
 
-/** Older events are forgotten, so that a page may stay open for days. */
+/** Older events are discarded, so that the dashboard can stay open for days. */
 const EVENTS_MAX = 12000;
-/** Moments without an event are kept this long: the plots show them. */
+/** How long frames without events are retained for the charts. */
 const QUIET_MAX = 10 * 60 * 1000;
 const SAMPLE_EVERY = 900;
 
 export class History {
   frames = [];
-  /** `{ time, replica, kind, text, frame }`: each knows the moment that shows its outcome. */
+  /** `{ time, replica, kind, text, frame }`, where `frame` shows the event's effect. */
   events = [];
-  /** From ids to names. Replicas that are gone still have theirs in old texts. */
+  /** Maps IDs to names, including removed replicas that old events refer to. */
   names = new Map();
-  /** The figures of the group, about one a second. */
+  /** Cluster metrics, sampled about once per second. */
   samples = [];
-  /** Each time that somebody began to lead: `{ time, before, after, gone }`. `before` is the change before, and `gone` the end. */
+  /** Leader changes: `{ time, before, after, gone }`. `before` is the previous change, and `gone` is when the leadership ended. */
   changes = [];
 
   get last() {
     return this.frames.at(-1);
   }
 
-  /** Adds the next moment. */
+  /** Appends a frame. */
   add(frame) {
     const before = this.last;
-    // Each moment has a time of its own, so that one can step from each to the next.
+    // Timestamps must be unique so that the user can step from frame to frame.
     if (before && frame.time <= before.time) frame.time = before.time + 0.001;
     for (const replica of frame.replicas) {
       this.names.set(replica.id, replica.name);
@@ -49,7 +49,7 @@ export class History {
   #sample(leader, { time, replicas }) {
     const last = this.samples.at(-1);
     if (last && time - last.time < SAMPLE_EVERY) return;
-    // Clients write through all replicas. The slowest one's times hold for all.
+    // Clients write through all replicas, so report the highest latency.
     const slowest = name => Math.max(...replicas.map(({ figures }) => figures?.[name] ?? 0)) || null;
     const figures = leader?.figures && { ...leader.figures, median: slowest('median'), p99: slowest('p99') };
     this.samples.push({ time, figures: figures ?? null });
@@ -64,7 +64,7 @@ export class History {
   }
 }
 
-/** Returns since when a replica is in its condition. */
+/** Returns the time at which a replica entered its current condition. */
 function sinceWhen(replica, before, now) {
   const old = before?.replicas.find(({ id }) => id === replica.id);
   return old && old.condition === replica.condition ? old.since : now;
@@ -81,7 +81,7 @@ export function lastBefore(frames, time) {
   return low - 1;
 }
 
-/** Returns the replica that leads. One that nobody can reach may still believe that it does. */
+/** Returns the reachable leader with the highest term. An unreachable replica may still consider itself the leader. */
 export function leaderOf(frame) {
   const leaders = frame.replicas.filter(({ state, condition }) => state === 'leader' && condition === 'runs');
   return leaders.reduce((best, next) => (best && best.term >= next.term ? best : next), null);

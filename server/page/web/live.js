@@ -1,14 +1,14 @@
-// The connection to a live group.
+// The connection to a live cluster.
 
-/** The server sends something every second. After this silence, something is wrong. */
+/** The server sends a frame every second, so a longer gap indicates a lost connection. */
 const SILENCE_MAX = 3000;
-/** A server that doesn't answer costs little to ask again. One that answers sends its whole past. */
+/** Reconnect delays. The delay is longer while the connection is open, because reconnecting resends the whole history. */
 const AGAIN = 1000;
 const AGAIN_SILENT = 10000;
 
 /**
- * Gives each moment to `tell`. Says with `lost` since when the server is silent, or `null` when it's back.
- * It tries again for as long as the page is open.
+ * Passes each frame to `tell`. Calls `lost` with the time of the last frame if the server stops responding, and with `null` once it recovers.
+ * Reconnects for as long as the page is open.
  */
 export function follow(tell, lost) {
   let source = null;
@@ -27,7 +27,7 @@ export function follow(tell, lost) {
     const now = Date.now();
     if (now - heard <= SILENCE_MAX) return;
     lost(heard);
-    // A browser gives up after some errors, and never notices a machine that is gone.
+    // EventSource stops reconnecting after some errors, and does not detect a dead host.
     if (now - tried > (source.readyState === EventSource.CLOSED ? AGAIN : AGAIN_SILENT)) connect();
   };
   connect();

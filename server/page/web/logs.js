@@ -1,4 +1,4 @@
-// The logs, one below the other, so that what one replica lacks is visible.
+// Draws the logs one above the other, so that missing entries are visible.
 
 import { html } from './preact.js';
 import { number } from './format.js';
@@ -7,11 +7,11 @@ import { useWords } from './words.js';
 /** The stages of an entry. Each is drawn over the one before it. */
 export const stages = ['written', 'flushed', 'committed', 'applied'];
 
-/** A box with a term needs this many pixels. */
+/** The width of an entry box, in pixels. */
 const BOX = 30;
 const SMALLEST = 40;
 
-/** Returns the part of the logs that is shown: the same for all replicas. */
+/** Returns the range of log indexes to display, which is the same for all replicas. */
 export function partOf(frame, width) {
   const logs = frame.replicas.map(({ log }) => log);
   const to = Math.max(0, ...logs.map(({ written }) => written));
@@ -20,7 +20,8 @@ export function partOf(frame, width) {
     const boxes = Math.max(1, Math.floor(width / BOX));
     return { boxes: true, from: Math.max(1, first, to - boxes + 1), size: boxes, to };
   }
-  // The part grows with what the replicas lack that run. One that is down may fall out of it.
+  // Widen the range to cover the lag of running replicas. A replica that is down may fall outside
+  // it.
   const running = frame.replicas.filter(({ condition, part }) => condition === 'runs' && part !== 'none');
   const lows = running.map(({ log }) => Math.min(log.applied, log.flushed));
   const lack = to - Math.min(to, ...lows);
@@ -29,7 +30,7 @@ export function partOf(frame, width) {
   return { boxes: false, from: to - size + 1, size, to };
 }
 
-/** The indexes above the logs. */
+/** The index axis above the logs. */
 export function Axis({ part }) {
   const words = useWords();
   const { from, to, size } = part;
@@ -58,7 +59,7 @@ export function Log({ log, part }) {
     </div>`;
 }
 
-/** Each entry as a box with its term, as in the figures of the paper. */
+/** Draws each entry as a box labeled with its term, as in the Raft paper. */
 function Boxes({ log, part }) {
   const first = log.written - (log.terms?.length ?? 0) + 1;
   const boxes = Array.from({ length: part.size }, (_, at) => {
@@ -68,7 +69,7 @@ function Boxes({ log, part }) {
   return html`<div class="boxes" style="--boxes:${part.size}" aria-hidden="true">${boxes}</div>`;
 }
 
-/** The meaning of the four shades. */
+/** The legend for the four stages. */
 export function StageLegend({ health, boxes }) {
   const words = useWords();
   return html`

@@ -1,11 +1,11 @@
-// A list that may have thousands of items. Only those in sight are in the page.
+// A virtualized list for thousands of items. Only the visible items are in the DOM.
 
 import { html, useLayoutEffect, useRef, useState } from './preact.js';
 import { useWidth } from './shared.js';
 
-/** The height of an item that wasn't in sight yet. */
+/** The estimated height of an item that has not been measured yet. */
 const GUESS = 33;
-/** Items beyond the edges, so that scrolling shows no gaps. */
+/** The number of extra items rendered beyond each edge, so that scrolling shows no gaps. */
 const SPARE = 8;
 
 export function LongList({ items, current, follow, row, choose, label, mark }) {
@@ -35,10 +35,10 @@ export function LongList({ items, current, follow, row, choose, label, mark }) {
     reveal(box.current, tops, to);
     setScroll(box.current.scrollTop);
     setFocused(items[to]);
-    // The item may come into the page only now.
+    // The item may not be in the DOM until the next render.
     requestAnimationFrame(() => box.current?.querySelector(`[data-at="${to}"] button`)?.focus());
   };
-  // One item can be reached with Tab, and the arrows go on from there.
+  // Only one item is in the tab order. The arrow keys move on from there.
   const reachable = focus >= first && focus < last ? focus : Math.min(last - 1, itemAt(tops, scroll + 4));
   return html`
     <ol class="long" ref=${box} aria-label=${label} onScroll=${() => setScroll(box.current.scrollTop)} onKeyDown=${move}
@@ -57,13 +57,13 @@ export function LongList({ items, current, follow, row, choose, label, mark }) {
 const keys = new WeakMap();
 let nextKey = 0;
 
-/** Events have no identity of their own: two may say the same at the same time. */
+/** Returns a unique key for an item. Events have no ID, and two may have the same text and time. */
 function keyOf(item) {
   if (!keys.has(item)) keys.set(item, nextKey++);
   return keys.get(item);
 }
 
-/** Returns where each item begins, and where the last one ends. */
+/** Returns the top offset of each item, followed by the total height. */
 function topsOf(items, width) {
   const tops = new Float64Array(items.length + 1);
   for (let at = 0; at < items.length; at += 1) {
@@ -73,7 +73,7 @@ function topsOf(items, width) {
   return tops;
 }
 
-/** Returns the item at a height. */
+/** Returns the index of the item at a vertical offset. */
 function itemAt(tops, height) {
   let [low, high] = [0, tops.length - 1];
   while (low < high) {
@@ -84,7 +84,7 @@ function itemAt(tops, height) {
   return low;
 }
 
-/** Notes the heights of the items in sight. Returns whether one is news. */
+/** Records the heights of the rendered items, and returns whether any changed. */
 function measure(box, items, width) {
   let news = false;
   for (const element of box.children) {

@@ -1,4 +1,4 @@
-// The start of the page: it asks the server what to show, keeps the state, and draws it again when something changes.
+// The entry point: loads the configuration, holds the state and re-renders when it changes.
 
 import { html, render } from './preact.js';
 import { History } from './history.js';
@@ -10,22 +10,22 @@ import { firstLanguage, languages, remember } from './words.js';
 
 const state = {
   language: firstLanguage(),
-  /** The server's word on itself. */
+  /** The configuration loaded from the server. */
   about: null,
   live: null,
-  /** Since when the server is silent. */
+  /** The time of the last frame, if the connection is lost. */
   lost: null,
-  /** The event whose moment is shown, or none: now. */
+  /** The selected event, or `null` for the live view. */
   selected: null,
   recording: null,
-  /** The server's last answer to an action. */
+  /** The response to the last action. */
   answer: null,
   failed: null,
 };
 
 let waiting = false;
 
-/** Draws once for all changes before the next picture of the screen. */
+/** Schedules a render, batching all changes until the next animation frame. */
 function changed() {
   if (waiting) return;
   waiting = true;
@@ -46,12 +46,12 @@ const actions = {
     setLanguage(state.language === 'en' ? 'zh' : 'en');
     remember(state.language);
   },
-  /** Shows a recording, or without a name what the page is for. */
+  /** Shows the recording `file`, or the default view if it is empty. */
   show(file) {
     history.replaceState(null, '', file ? `#${file}` : location.pathname + location.search);
     showChosen();
   },
-  /** Asks the server to do something. The answer's text is in the reader's language. */
+  /** Sends an action to the server, and returns the response with its text in the user's language. */
   async send(request) {
     try {
       const response = await fetch('do', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(request) });
@@ -77,7 +77,7 @@ async function load(path) {
   return response.json();
 }
 
-/** The address may name a recording, so that a link can lead to it. */
+/** Shows the recording named in the URL fragment, which allows links to recordings. */
 async function showChosen() {
   state.recording?.player.pause();
   const file = decodeURIComponent(location.hash.slice(1));
@@ -95,7 +95,7 @@ async function showChosen() {
 
 function watchGroup() {
   set({ live: new History() });
-  // After a break, the past comes again. Its moments are known by their times.
+  // After a reconnect the server resends its history, so skip frames that were already received.
   const tell = frame => {
     if (frame.time <= state.live.last?.time) return;
     state.live.add(frame);

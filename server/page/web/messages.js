@@ -1,17 +1,17 @@
-// Messages on their way: dots that move from the sender to the recipient.
+// Draws in-flight messages as dots that move from sender to recipient.
 
 import { html } from './preact.js';
 import { useWords } from './words.js';
 
 const REPLY = ' reply';
-/** A lost message is drawn as if it took this long, in milliseconds, unless others show how long they take. */
+/** The flight time in milliseconds for drawing a lost message, if no other message provides one. */
 const FLIGHT = 20;
 
 const looks = {
   RequestVote: 'vote', PreVote: 'ask', AppendEntries: 'append', Heartbeat: 'beat', InstallSnapshot: 'install', ReadIndex: 'read', TimeoutNow: 'timeout',
 };
 
-/** The name of a message's colour and shape. */
+/** Returns the style name for a message's color and shape. */
 const look = kind => looks[kind.replace(REPLY, '')] ?? 'else';
 const isReply = kind => kind.endsWith(REPLY);
 
@@ -34,7 +34,7 @@ function Dot({ message, from, to, lost, way, places }) {
   const words = useWords();
   const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
   const [along, aside] = [(to.x - from.x) / length, (to.y - from.y) / length];
-  // A lost message gets half way. The two directions keep to their own side.
+  // A lost message stops halfway. Each direction is offset to its own side of the link.
   const gone = places.radius + 6 + (length - 2 * places.radius - 12) * (lost ? way / 2 : way);
   const [x, y] = [from.x + along * gone - aside * 7, from.y + aside * gone + along * 7];
   const fade = lost ? Math.max(0.25, 1 - way) : 1;
@@ -60,7 +60,7 @@ const paths = {
 };
 const Shape = ({ kind }) => html`<path class="shape" d=${paths[look(kind)]} />`;
 
-/** Returns the messages between one frame and the next: some arrive before it, and it has some that left after the first. */
+/** Returns the messages in flight at `time`, which lies between `frame` and `next`. */
 export function messagesAt(frame, next, time) {
   const now = (frame.messages ?? []).filter(({ arrives }) => arrives == null || arrives >= time);
   const known = new Set(now.map(keyOf));
@@ -68,7 +68,7 @@ export function messagesAt(frame, next, time) {
   return [...now, ...fresh];
 }
 
-/** Says what the dots are. */
+/** The legend for the message shapes. */
 export function MessageLegend({ kinds }) {
   const words = useWords();
   if (!kinds.length) return null;
@@ -82,5 +82,5 @@ export function MessageLegend({ kinds }) {
     </ul>`;
 }
 
-/** Returns all kinds of messages in a recording. */
+/** Returns all message types in a recording. */
 export const kindsIn = frames => [...new Set(frames.flatMap(({ messages = [] }) => messages.map(({ kind }) => kind)))].sort();

@@ -1,4 +1,4 @@
-// The page as a whole: which group or recording it shows, and which moment.
+// The top-level layout, which selects the cluster or recording and the frame to display.
 
 import { html } from './preact.js';
 import { clock, long } from './format.js';
@@ -70,13 +70,13 @@ function Live({ state, actions, words }) {
     <//>`;
 }
 
-/** Says that this isn't now, as long as an old moment is shown. */
+/** The banner displayed while viewing a past frame. */
 function Past({ history, selected, lost, actions, words }) {
   const { events } = history;
   const at = events.indexOf(selected);
   const back = () => {
     actions.choose(null);
-    // This button is about to go, and the focus must be somewhere.
+    // This button is about to be removed, so move the focus elsewhere.
     document.querySelector('.long [tabindex="0"]')?.focus({ preventScroll: true });
   };
   const ago = long(Math.max(0, history.last.time - selected.frame.time), words.units);
@@ -108,7 +108,7 @@ function Recorded({ recording: { title, about, history, player, kinds }, words }
       messages=${messagesAt(frames[at], frames[at + 1], time)} />`;
 }
 
-/** A group at one moment, and what led to it. */
+/** The cluster at one point in time, with the events that led up to it. */
 function Group({ history, frame, messages, kinds, time, start, told, past, lost, act, buttons, choose, children }) {
   const health = healthOf(frame);
   const still = matchMedia('(prefers-reduced-motion: reduce)').matches;

@@ -1,4 +1,4 @@
-// The controls of a recording.
+// The playback controls for a recording.
 
 import { html, useLayoutEffect } from './preact.js';
 import { clock, isDate, long, sinceStart } from './format.js';
@@ -8,7 +8,7 @@ import { useWords } from './words.js';
 
 export function PlayBar({ player, start }) {
   const words = useWords();
-  // Not `useEffect`, which waits for the next picture: a key pressed before would be lost.
+  // `useEffect` would wait for the next paint and miss key presses before it.
   useLayoutEffect(() => listenToKeys(player), [player]);
   const { at, frames, time, playing, skipped } = player;
   const moment = `${sinceStart(time - start)}${isDate(time) ? `, ${clock(time)}` : ''}`;
@@ -31,7 +31,7 @@ export function PlayBar({ player, start }) {
     </section>`;
 }
 
-/** Space plays and the arrows step, unless the focus is on something that uses these keys itself. */
+/** Binds Space to play and the arrow keys to step, unless the focused element uses those keys. */
 function listenToKeys(player) {
   const listen = event => {
     const own = event.target.closest('input, select, textarea, .long');

@@ -1,13 +1,13 @@
-// Plays a recording: which moment it shows, and how fast it goes on.
+// Tracks the position and speed of playback.
 
 import { lastBefore } from './history.js';
 
-/** At normal speed, a message is this long on its way on the screen, in milliseconds. */
+/** The on-screen flight time of a message at normal speed, in milliseconds. */
 const FLIGHT = 900;
-/** A new event stays this long, so that it can be read: at first, and for each letter. */
+/** The reading time for a new event: a base duration plus a duration per character. */
 const READING = 600;
 const LETTER = 30;
-/** Silence that would take longer than this is skipped. */
+/** Idle periods that would play for longer than this are skipped. */
 const SILENCE_MAX = 1000;
 const SKIP = 300;
 const NOTICE = 1500;
@@ -17,7 +17,7 @@ export const speeds = { slow: 1 / 3, normal: 1, fast: 4 };
 export class Player {
   playing = false;
   speed = 'normal';
-  /** The length of the silence that was just skipped. */
+  /** The idle period that was just skipped. */
   skipped = null;
 
   constructor(frames, changed) {
@@ -39,7 +39,7 @@ export class Player {
 
   step(by) {
     this.playing = false;
-    // Within the way to the next frame, one step back is the frame that is shown.
+    // Between two frames, stepping back returns to the start of the current frame.
     const between = this.time > this.frames[this.at].time;
     this.go(this.at + (by < 0 && between ? by + 1 : by));
   }
@@ -69,7 +69,7 @@ export class Player {
     requestAnimationFrame(tick);
   }
 
-  /** Goes on by some time on the screen. */
+  /** Advances playback by `screen` milliseconds of real time. */
   #pass(screen, now) {
     let left = Math.min(screen, SKIP);
     while (left > 0) {
@@ -88,7 +88,7 @@ export class Player {
   }
 }
 
-/** Returns the parts of a recording, each with its own pace: `{ from, to, screen, skips }`. */
+/** Splits a recording into segments, each with its own playback rate: `{ from, to, screen, skips }`. */
 function partsOf(frames) {
   const pace = paceOf(frames);
   const parts = [];
@@ -110,19 +110,19 @@ function partsOf(frames) {
   });
 }
 
-/** Returns how long the page needs to show a frame, so that one can read what it tells. */
+/** Returns how long to display a frame so that its events can be read. */
 function readingTime(frame) {
   const letters = toldBy(frame).reduce((sum, { text }) => sum + text.en.length, 0);
   return letters && READING + letters * LETTER;
 }
 
-/** Returns the events that a frame puts first: remarks on the whole group, or else all. */
+/** Returns the events to headline: cluster-wide ones if there are any, and otherwise all. */
 export function toldBy({ events = [] }) {
   const remarks = events.filter(({ replica }) => !replica);
   return remarks.length ? remarks : events;
 }
 
-/** Returns how long a millisecond takes on the screen. Messages are too fast to be seen otherwise. */
+/** Returns the slowdown factor that makes messages visible. */
 function paceOf(frames) {
   const flights = frames.flatMap(({ messages = [] }) => messages).filter(({ arrives }) => arrives != null)
     .map(({ sent, arrives }) => arrives - sent).sort((a, b) => a - b);

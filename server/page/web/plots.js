@@ -1,4 +1,4 @@
-// The group's measurements, as curves over the last minutes.
+// Charts of the cluster's metrics over the last few minutes.
 
 import { html, useEffect, useRef, useState } from './preact.js';
 import { isDate, number, short } from './format.js';
@@ -7,7 +7,7 @@ import { useWords } from './words.js';
 
 const SHOWN = 5 * 60 * 1000;
 
-/** Each line has its own dashes, so that it needs no colour. */
+/** Each line has its own dash pattern, so that it can be identified without color. */
 const dashes = [[], [6, 4], [2, 3], [9, 3, 2, 3]];
 const time = (value, words) => short(value, words.units);
 const plain = value => (value < 10 ? value.toFixed(2) : number(value));
@@ -72,7 +72,7 @@ function Plot({ plot, samples, now }) {
     </figure>`;
 }
 
-/** A simulated run has no dates: its axis counts seconds. */
+/** Converts samples to uPlot series, with times in seconds. */
 function dataOf({ lines }, samples) {
   const values = Object.values(lines).map(line => samples.map(({ figures }) => (figures ? line(figures) : null)));
   return [samples.map(sample => sample.time / 1000), ...values];
@@ -100,7 +100,7 @@ function optionsOf(plot, width, setUnder) {
   };
 }
 
-/** A moment on an axis, in seconds. Seconds matter only if the next moment is near. */
+/** Formats an axis tick given in seconds. Seconds are shown only if ticks are less than a minute apart. */
 const moment = (at, step) => (isDate(at * 1000) ? new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5) : `${at} s`);
 
 function useDark() {

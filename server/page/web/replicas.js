@@ -1,4 +1,4 @@
-// The table of the replicas: the same as the drawing in words, with the logs and the buttons.
+// The replica table: a text equivalent of the diagram, plus logs and action buttons.
 
 import { html, useRef } from './preact.js';
 import { number, short } from './format.js';
@@ -14,7 +14,8 @@ export function Replicas({ frame, act }) {
   const part = partOf(frame, useWidth(axis));
   const leader = leaderOf(frame);
   const columns = ['replica', 'state', 'term', 'log', 'behind', 'roundTrip', ...(act ? ['actions'] : [])];
-  // The table's rows are grids. Some browsers forget then that it's a table, so the roles say it.
+  // The rows use CSS grid, which makes some browsers drop table semantics, so set the ARIA roles
+  // explicitly.
   return html`
     <table class="replicas" role="table" aria-label=${words.group}>
       <thead role="rowgroup"><tr role="row">
@@ -53,7 +54,7 @@ function lag(words, leader, follower) {
   return entries ? words.behind(number(entries)) : words.level;
 }
 
-/** The opposite of an action takes its place when it makes sense, so a button keeps the focus. */
+/** The action buttons. Each toggles in place between an action and its opposite, so that it keeps the focus. */
 function Actions({ replica, leader, act }) {
   const words = useWords();
   const { condition, name } = replica;

@@ -1,4 +1,4 @@
-// The drawing: the replicas in a ring, the links from the leader, and the messages.
+// The cluster diagram: replicas in a ring, the leader's links, and messages.
 
 import { html, useRef } from './preact.js';
 import { number, short, shortNames } from './format.js';
@@ -8,7 +8,7 @@ import { Dots, MessageLegend } from './messages.js';
 import { useWidth } from './shared.js';
 import { useWords } from './words.js';
 
-/** Below this width, the drawing is small. The table has what doesn't fit. */
+/** Below this width, the diagram is compact and omits details that the table also shows. */
 const WIDE = 420;
 
 export function Ring({ frame, messages, time, still, kinds }) {
@@ -37,20 +37,20 @@ export function Ring({ frame, messages, time, still, kinds }) {
     </figure>`;
 }
 
-/** Returns where each replica is, by id, and what fits beside it. */
+/** Computes the layout, including each replica's position by ID. */
 function placesIn(width, replicas, recorded) {
   const wide = width >= WIDE;
   const radius = wide ? 32 : 23;
   const label = 48;
   const many = replicas.length > 5;
-  // The logs of a recording matter as much as the drawing, and should be in sight with it.
+  // In a recording, leave room for the logs to be visible together with the diagram.
   const height = wide ? (many ? 480 : recorded ? 330 : 400) : (many ? 430 : 310);
   const [across, top] = [Math.min(width / 2 - (wide ? 90 : 48), 260), radius + label];
   const letters = wide ? 20 : 12;
   const names = shortNames(replicas.map(({ name }) => name), letters);
-  // Against the clock, so that the second of three is left of the third, as one reads.
+  // Counterclockwise, so that the second of three replicas is to the left of the third.
   const angles = replicas.map((_, at) => -(at / replicas.length) * 2 * Math.PI - Math.PI / 2);
-  // The lowest of three replicas isn't opposite to the highest. The drawing uses the whole height anyway.
+  // With an odd count, no replica is at the very bottom, so scale to fill the height.
   const lowest = Math.max(...angles.map(Math.sin));
   const step = (height - 2 * top) / (1 + lowest || 1);
   const places = new Map(replicas.map(({ id }, at) => {
@@ -62,10 +62,10 @@ function placesIn(width, replicas, recorded) {
 
 const hears = (leader, { id }) => leader.followers?.some(follower => follower.id === id);
 
-/** Returns the ways that messages can take. */
+/** Returns an SVG path that connects every pair of replicas. */
 const meshOf = places => places.flatMap((from, at) => places.slice(at + 1).map(to => `M${from.x} ${from.y}L${to.x} ${to.y}`)).join('');
 
-/** `time` has passed since the frame. Without it, the election timer isn't drawn: it would never stand still. */
+/** Draws a replica. `time` is the time elapsed since the frame, or `null` to hide the animated election timer. */
 function Node({ replica, places, time }) {
   const words = useWords();
   const { x, y, up, name } = places.places.get(replica.id);
@@ -95,10 +95,10 @@ function TimerArc({ timer, passed, radius }) {
     <circle class="timer" r=${radius} pathLength="1" transform="rotate(-90)" stroke-dasharray="${part} 2" />`;
 }
 
-/** Returns about how wide a text is. Chinese characters are square. */
+/** Estimates the width of a text. Chinese characters are full-width. */
 const widthOf = text => [...text].reduce((sum, letter) => sum + (letter > '\u2e80' ? 13 : 7), 0);
 
-/** The way between the leader and another replica. It's broken if the leader doesn't hear it. */
+/** Draws the link from the leader to another replica, which appears broken if that replica is not responding. */
 function Link({ leader, to, places }) {
   const words = useWords();
   const follower = leader.followers?.find(({ id }) => id === to.id);
@@ -110,7 +110,7 @@ function Link({ leader, to, places }) {
     follower.gets_snapshot ? words.snapshot : behind > 0 && words.behindShort(number(behind)),
   ].filter(Boolean);
   const room = Math.max(0, ...(facts || []).map(widthOf)) + 8;
-  // Text in the middle of two links to neighbours would meet. A little nearer to the follower, it doesn't.
+  // Place labels slightly closer to the follower, so that labels on adjacent links do not overlap.
   const [x, y] = [from.x + (end.x - from.x) * 0.56, from.y + (end.y - from.y) * 0.56];
   return html`
     <g class="link ${kind}">

@@ -1,9 +1,9 @@
-// Small things that several parts of the page use.
+// Shared hooks and components.
 
 import { html, useEffect, useLayoutEffect, useState } from './preact.js';
 import { useWords } from './words.js';
 
-/** Returns the width of an element, as it changes. */
+/** Tracks the width of an element. */
 export function useWidth(element) {
   const [width, setWidth] = useState(0);
   useLayoutEffect(() => {
@@ -16,7 +16,7 @@ export function useWidth(element) {
   return width;
 }
 
-/** Puts a sentence into the browser's tab: its first part, because tabs are narrow. */
+/** Sets the document title to the first clause of `sentence`, because tabs are narrow. */
 export function useTitle(sentence) {
   const words = useWords();
   const title = `${sentence.split(/[:,.] |[：，。]/)[0]} – ${words.title}`;
@@ -24,14 +24,14 @@ export function useTitle(sentence) {
 }
 
 /**
- * A button that says why it can't be used, if it can't. It keeps the focus even then: a click may be what disabled it.
+ * A button that uses `aria-disabled`, so that it keeps the focus if clicking it disables it.
  */
 export function Button({ off = false, onClick, children, ...rest }) {
   const click = event => (off ? event.preventDefault() : onClick?.(event));
   return html`<button type="button" aria-disabled=${off ? 'true' : undefined} onClick=${click} ...${rest}>${children}</button>`;
 }
 
-/** An event as a sentence: the replica is its subject. */
+/** Renders an event as a sentence with the replica as its subject. */
 export function Said({ event, names }) {
   const words = useWords();
   const name = event.replica && (names.get(event.replica) ?? event.replica);
@@ -40,7 +40,7 @@ export function Said({ event, names }) {
   return name ? [html`<b>${words.subject(name)}</b>`, ' ', whole] : whole;
 }
 
-/** Replaces the ids in a text by names. */
+/** Replaces the replica IDs in a text with names. */
 function withNames(text, names, words) {
   const known = [...names].filter(([id, name]) => id !== name && text.includes(id)).map(([id]) => escaped(id));
   if (!known.length) return text;
@@ -51,7 +51,7 @@ function withNames(text, names, words) {
     const ids = new RegExp(`([Rr]eplica |副本 ?)?(?<![\\w-])(${long.join('|')})(?![\\w-])`, 'g');
     result = result.replace(ids, (_, word, id) => (word ? word + names.get(id) : words.replica(names.get(id))));
   }
-  // A short id could be any number. So it's a replica's only behind that word.
+  // A short ID looks like any other number, so replace it only after the word "replica".
   if (short.length) result = result.replace(new RegExp(`(?<=[Rr]eplica |副本 ?)(${short.join('|')})(?![\\w-])`, 'g'), id => names.get(id));
   return result;
 }
@@ -67,6 +67,6 @@ const shapes = {
   remark: 'M1 5h10v2H1z',
 };
 
-/** The mark of a kind of event: a shape, so that it needs no colour. */
+/** The icon for an event type, identifiable by shape as well as color. */
 export const KindMark = ({ kind }) => html`
   <svg class="kind ${kind}" viewBox="0 0 12 12" aria-hidden="true"><path d=${shapes[kind]} /></svg>`;

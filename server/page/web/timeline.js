@@ -1,4 +1,4 @@
-// The events in sentences. A click shows the group at that moment.
+// The event timeline. Clicking an event shows the cluster at that time.
 
 import { html, useMemo, useState } from './preact.js';
 import { lastChange } from './changes.js';
@@ -9,7 +9,7 @@ import { useWords } from './words.js';
 
 const kinds = ['election', 'members', 'data', 'trouble', 'remark'];
 
-/** `start` is the start of a recording. A live group has none: its newest events come first. */
+/** `start` is the start time of a recording, or `null` for a live cluster, whose newest events are listed first. */
 export function Timeline({ history, frame, past, start, choose }) {
   const words = useWords();
   const [replica, setReplica] = useState('');
@@ -41,7 +41,7 @@ export function Timeline({ history, frame, past, start, choose }) {
     </section>`;
 }
 
-/** Returns the index of the newest event that the moment shows. */
+/** Returns the index of the newest event at or before `frame`. */
 function nearest(events, frame, start) {
   const shows = event => event.frame.time <= frame.time;
   return start === null ? events.findIndex(shows) : events.findLastIndex(shows);
@@ -63,7 +63,7 @@ function Filter({ label, any, value, change, options }) {
     </select>`;
 }
 
-/** The answer to the first question after a failure. */
+/** Explains the last leader change. */
 function Change({ history, frame, start, choose }) {
   const words = useWords();
   const change = lastChange(history, frame);

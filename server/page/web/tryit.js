@@ -1,9 +1,9 @@
-// A field to write, read and watch a key, beside the commands that do the same.
+// A form to write, read and watch a key, with the equivalent etcdctl commands.
 
 import { html, useEffect, useRef, useState } from './preact.js';
 import { useWords } from './words.js';
 
-/** So many answers stay in sight. */
+/** The number of responses to display. */
 const ANSWERS = 6;
 
 export function TryIt({ endpoints, send }) {
@@ -40,7 +40,7 @@ export function TryIt({ endpoints, send }) {
     </section>`;
 }
 
-/** Watches one key at a time. Returns it, and a function that sets it. */
+/** Watches one key at a time. Returns the key and its setter. */
 function useWatch(tell, words) {
   const [key, setKey] = useState(null);
   const now = useRef();
@@ -67,7 +67,7 @@ function Copy({ text, what }) {
       onClick=${async () => setDone(await copy(text))}>${done ? words.copied : words.copy}</button>`;
 }
 
-/** Browsers have a clipboard only for pages from this machine or with HTTPS. The old way works for others. */
+/** Copies text to the clipboard. The Clipboard API requires localhost or HTTPS, so this falls back to `execCommand`. */
 async function copy(text) {
   try {
     await navigator.clipboard.writeText(text);
@@ -84,5 +84,5 @@ async function copy(text) {
   }
 }
 
-/** A word as a shell reads it. */
+/** Quotes an argument for a shell if necessary. */
 const quoted = text => (/^[\w./:@%+,=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);

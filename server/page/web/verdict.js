@@ -1,4 +1,4 @@
-// The top of the page: how the group is, in a sentence, and why so many replicas may fail.
+// The health banner and the explanation of fault tolerance.
 
 import { html } from './preact.js';
 import { clock, long, number } from './format.js';
@@ -33,7 +33,7 @@ export function Verdict({ health, lost, now }) {
     </div>`;
 }
 
-/** A recording tells a story. How the group is stands below it, because a group with a mistake may look well. */
+/** The banner for a recording. Events come first and health second, because a cluster that violates a rule may still look healthy. */
 export function Told({ told, health, names }) {
   const words = useWords();
   const stands = health.verdict === 'well' ? words.leads(health) : words[health.verdict](health);
@@ -51,14 +51,14 @@ export function Told({ told, health, names }) {
 const problemText = ({ replica, kind, behind, since }, words) =>
   words.problem[kind](replica.name, kind === 'behind' ? number(behind) : clock(since ?? replica.since));
 
-/** The replicas that are left after each death, and whether they are a majority. The row that holds now is marked. */
+/** Shows whether a majority remains after each number of failures, and highlights the current row. */
 export function Majority({ health }) {
   const words = useWords();
   const { all, up, needed } = health;
   if (!all) return null;
   const spare = all - needed;
   const rows = Array.from({ length: spare + 2 }, (_, down) => ({ down, left: all - down }));
-  // More deaths than the last row has change nothing.
+  // The last row also covers any further failures.
   const current = Math.min(all - up, spare + 1);
   return html`
     <section class="majority ${all > 5 ? 'most' : all > 3 ? 'many' : ''}" aria-labelledby="majority">

@@ -1,11 +1,11 @@
-// All texts of the page, in English and in Chinese. Both have the same keys: a test compares them.
+// All dashboard strings, in English and Chinese. A test checks that both have the same keys.
 
 import { createContext, useContext } from './preact.js';
 
 const is = n => (n === 1 ? 'is' : 'are');
-const answer = n => (n === 1 ? 'answers' : 'answer');
+const failures = n => (n === 1 ? 'failure' : 'failures');
 
-/** A name like `2` isn't clear in a sentence. */
+/** Prefixes a numeric name like `2`, which is ambiguous in a sentence. */
 const named = (name, what) => (/^\d{1,3}$/.test(name) ? `${what} ${name}` : name);
 const subject = name => named(name, 'Replica');
 const replica = name => named(name, 'replica');
@@ -18,117 +18,117 @@ const en = {
   subject,
   replica,
   title: 'Little Raft',
-  modes: { watch: 'Live group', demo: 'Demo', play: 'Recording' },
+  modes: { watch: 'Live cluster', demo: 'Demo', play: 'Recording' },
   show: 'Show',
-  liveGroup: 'Live group',
+  liveGroup: 'Live cluster',
   thisRecording: 'This recording',
   health: 'Health',
 
-  empty: 'No replica is known yet.',
-  noMajority: h => `No majority: ${h.up} of ${h.all} ${answer(h.up)}. Nothing can be written until ${h.missing === 1 ? 'one more is' : `${h.missing} more are`} back.`,
-  noLeader: h => `No leader: ${h.up} of ${h.all} ${answer(h.up)}. Writes wait until one of them wins an election.`,
-  well: h => `All is well: ${replica(h.leader)} leads, ${h.up} of ${h.all} ${answer(h.up)}. `
-    + (h.spare ? `The group survives the loss of ${h.spare}.` : "If one fails, writes stop until it's back."),
-  leads: h => `${subject(h.leader)} leads, ${h.up} of ${h.all} ${answer(h.up)}.`,
-  degraded: h => `${h.all - h.up} of ${h.all} ${h.gone ? `${is(h.all - h.up)} down` : `${h.all - h.up === 1 ? "doesn't" : "don't"} answer`}: writes go on. `
-    + (h.spare ? `The group survives the loss of ${h.spare} more.` : "If another fails, they stop until it's back."),
-  lost: since => `No news from the server since ${since}. The page shows what it last knew, and tries again.`,
-  lostFor: time => `That was ${time} ago.`,
-  unreachable: 'The server of this page does not answer. The page tries again.',
+  empty: 'No replicas discovered yet.',
+  noMajority: h => `No quorum: ${h.up} of ${h.all} online. Writes are blocked until ${h.missing} more ${is(h.missing)} back.`,
+  noLeader: h => `No leader: ${h.up} of ${h.all} online. Writes are blocked until a leader is elected.`,
+  well: h => `Healthy: ${replica(h.leader)} is the leader, ${h.up} of ${h.all} online. `
+    + (h.spare ? `The cluster tolerates ${h.spare} ${failures(h.spare)}.` : 'Any failure will block writes.'),
+  leads: h => `${subject(h.leader)} is the leader, ${h.up} of ${h.all} online.`,
+  degraded: h => `${h.all - h.up} of ${h.all} ${is(h.all - h.up)} ${h.gone ? 'down' : 'unreachable'}: writes continue. `
+    + (h.spare ? `The cluster tolerates ${h.spare} more ${failures(h.spare)}.` : 'Another failure will block writes.'),
+  lost: since => `No updates from the server since ${since}. Showing the last known state while reconnecting.`,
+  lostFor: time => `Last update: ${time} ago.`,
+  unreachable: 'Cannot reach the dashboard server. Retrying.',
   broken: 'This recording could not be read.',
   problem: {
-    silent: (name, since) => `${subject(name)} hasn't answered since ${since}.`,
-    starts: (name, since) => `${subject(name)} was started at ${since} and doesn't answer yet.`,
+    silent: (name, since) => `${subject(name)} has not responded since ${since}.`,
+    starts: (name, since) => `${subject(name)} was started at ${since} and is not responding yet.`,
     paused: (name, since) => `${subject(name)} has been paused since ${since}.`,
-    'cut-off': (name, since) => `${subject(name)} has been cut off from the others since ${since}.`,
+    'cut-off': (name, since) => `${subject(name)} has been partitioned since ${since}.`,
     down: (name, since) => `${subject(name)} has been down since ${since}.`,
     behind: (name, entries) => `${subject(name)} is ${entries} entries behind the leader.`,
-    snapshot: name => `${subject(name)} gets a snapshot: the leader no longer has the entries that it lacks.`,
-    archive: (name, since) => `${subject(name)} has archived nothing since ${since}. Its log says why.`,
+    snapshot: name => `${subject(name)} is receiving a snapshot because the leader has compacted the entries it needs.`,
+    archive: (name, since) => `${subject(name)} has not archived any entries since ${since}. See its log for the cause.`,
   },
 
-  majorityTitle: (all, spare) => (spare ? `Why ${all} replicas survive ${spare === 1 ? 'one death' : `${spare} deaths`}, but not ${spare + 1}` : `Why ${all === 1 ? 'one replica survives' : `${all} replicas survive`} no death`),
-  majorityWhy: (all, needed) => `A write needs a majority: ${needed} of ${all}. Fewer can't know what the others have written, so they wait.`,
-  majorityRow: (down, left, enough) => [`${down} down`, `${left} left`, enough ? 'writes go on' : 'writes stop'],
+  majorityTitle: (all, spare) => (spare ? `Why ${all} replicas tolerate ${spare} ${failures(spare)}, but not ${spare + 1}` : `Why ${all === 1 ? 'one replica' : `${all} replicas`} cannot tolerate a failure`),
+  majorityWhy: (all, needed) => `A write needs a majority: ${needed} of ${all}. A minority must wait, because it may be missing committed writes.`,
+  majorityRow: (down, left, enough) => [`${down} down`, `${left} left`, enough ? 'writable' : 'no quorum'],
   majorityNow: 'now',
 
   states: { leader: 'leader', follower: 'follower', candidate: 'candidate', 'pre-candidate': 'pre-candidate' },
   parts: { voter: '', learner: 'learner', witness: 'witness', none: 'not a member' },
-  conditions: { runs: 'runs', silent: "doesn't answer", starts: 'starts', paused: 'paused', 'cut-off': 'cut off', down: 'down' },
+  conditions: { runs: 'running', silent: "unreachable", starts: 'starting', paused: 'paused', 'cut-off': 'partitioned', down: 'down' },
   term: 'term',
-  group: 'The group',
-  drawing: 'The replicas as a ring. The table below has the same in words.',
-  termLegend: 'Terms number the leaders: each election begins a new term.',
-  ringLegend: 'The arc around a follower is its election timer. Each message from the leader sets it back. If it gets full, the follower asks for votes.',
+  group: 'Cluster',
+  drawing: 'Diagram of the replicas. The table below contains the same information.',
+  termLegend: 'Each election starts a new term, and each term has at most one leader.',
+  ringLegend: 'The arc around a follower is its election timer. Every message from the leader resets it. When it expires, the follower starts an election.',
   behindShort: n => `${n} behind`,
-  snapshot: 'gets a snapshot',
+  snapshot: 'receiving snapshot',
   onTheirWay: 'Messages',
   lostMessage: 'lost',
   reply: 'reply',
   message: (kind, from, to) => `${kind}, from ${from} to ${to}`,
 
-  logs: 'The logs',
-  columns: { replica: 'Replica', state: 'State', term: 'Term', log: 'Log', behind: 'Behind the leader', roundTrip: 'Round trip', actions: 'Actions' },
+  logs: 'Logs',
+  columns: { replica: 'Replica', state: 'State', term: 'Term', log: 'Log', behind: 'Replication lag', roundTrip: 'Round-trip time', actions: 'Actions' },
   entries: (from, to) => `entries ${from} to ${to}`,
-  logText: (l, n) => `written ${n(l.written)}, flushed ${n(l.flushed)}, committed ${n(l.committed)}, applied ${n(l.applied)}`,
+  logText: (l, n) => `written ${n(l.written)}, synced ${n(l.flushed)}, committed ${n(l.committed)}, applied ${n(l.applied)}`,
   behind: n => `${n} behind the leader`,
-  farBehind: n => `${n} entries before this part`,
+  farBehind: n => `${n} entries before this range`,
   emptyLog: 'empty',
   level: 'up to date',
   roundTrip: time => `round trip ${time}`,
-  stagesTitle: "A write is safe when it's committed",
-  stages: { written: 'Written', flushed: 'Flushed', committed: 'Committed', applied: 'Applied' },
+  stagesTitle: "A write is safe once it is committed",
+  stages: { written: 'Written', flushed: 'Synced', committed: 'Committed', applied: 'Applied' },
   stagesWhy: {
-    written: () => "The entry is in this replica's log, but may be only in memory.",
-    flushed: () => "The entry is on this replica's disk. It survives a crash.",
-    committed: (all, needed) => `A majority (${needed} of ${all}) has it on disk, and the leader knows. It can't be lost any more.`,
-    applied: () => 'The state machine has executed it. Readers see it.',
+    written: () => "The entry is in this replica's log, but possibly only in memory.",
+    flushed: () => "The entry is on this replica's disk and survives a crash.",
+    committed: (all, needed) => `The leader has confirmed that a majority (${needed} of ${all}) has the entry on disk, so it cannot be lost.`,
+    applied: () => 'The state machine has applied the entry, so reads can see it.',
   },
-  termsWhy: 'Each box is a log entry. Its number and colour are the term of the leader that wrote it.',
+  termsWhy: 'Each box is a log entry. Its number and color show the term in which it was created.',
 
-  happened: 'What happened',
-  leaderWhy: (before, after) => (before ? `Why the leader changed from ${replica(before)} to ${replica(after)}` : `Why ${replica(after)} leads`),
-  noLeaderWhy: 'Why nobody leads',
+  happened: 'Events',
+  leaderWhy: (before, after) => (before ? `Why the leader changed from ${replica(before)} to ${replica(after)}` : `Why ${replica(after)} is the leader`),
+  noLeaderWhy: 'Why there is no leader',
   anyReplica: 'All replicas',
-  anyKind: 'All kinds',
-  wholeGroup: 'The group',
+  anyKind: 'All types',
+  wholeGroup: 'Cluster',
   byReplica: 'Replica',
-  byKind: 'Kind',
-  kinds: { election: 'Elections', members: 'Members', data: 'Data', trouble: 'Trouble', remark: 'Remarks' },
-  nothing: 'Nothing has happened yet.',
-  idle: 'No writes in this time.',
-  noMatch: 'No event fits the filters.',
-  past: time => `You see the past: ${time}`,
+  byKind: 'Type',
+  kinds: { election: 'Elections', members: 'Membership', data: 'Storage', trouble: 'Failures', remark: 'Notes' },
+  nothing: 'No events yet.',
+  idle: 'No writes in this period.',
+  noMatch: 'No events match the filters.',
+  past: time => `Viewing history: ${time}`,
   ago: time => `${time} ago`,
   earlier: 'Earlier',
   later: 'Later',
-  now: 'Back to now',
+  now: 'Back to live',
 
-  play: 'Play', pause: 'Pause', back: 'Step back', step: 'Step', moment: 'Moment', speed: 'Speed',
+  play: 'Play', pause: 'Pause', back: 'Step back', step: 'Step', moment: 'Position', speed: 'Speed',
   speeds: { slow: 'Slow', normal: 'Normal', fast: 'Fast' },
-  skipped: time => `Nothing happens for ${time}: skipped.`,
-  keys: 'Keys: space plays, arrows step.',
+  skipped: time => `Skipped ${time} of inactivity.`,
+  keys: 'Press Space to play and the arrow keys to step.',
 
-  actions: { kill: 'Kill', start: 'Start', pause: 'Pause', resume: 'Resume', 'cut-off': 'Cut off', mend: 'Mend', replace: 'Replace' },
+  actions: { kill: 'Kill', start: 'Start', pause: 'Pause', resume: 'Resume', 'cut-off': 'Isolate', mend: 'Reconnect', replace: 'Replace' },
   add: 'Add a replica',
   actionTitles: {
-    kill: 'End the process at once', start: 'Start the process again', pause: 'Stop the process for a while', resume: 'Let the process go on',
-    'cut-off': 'Let no message in or out', mend: 'Let messages through again', replace: 'Remove it, and add a new, empty replica in its place',
+    kill: 'Kill the process (SIGKILL)', start: 'Restart the process', pause: 'Suspend the process (SIGSTOP)', resume: 'Resume the process (SIGCONT)',
+    'cut-off': 'Drop all messages to and from other replicas', mend: 'End the network partition', replace: 'Remove this replica and add a new, empty one',
   },
-  actionsWhy: 'Pause: the process stands still, and its connections stay. Cut off: no message reaches it. Replace: another one takes its place, once it is down.',
-  failed: 'The server does not answer.',
+  actionsWhy: 'Pause suspends the process but keeps its connections open. Isolate drops all its peer messages. Replace swaps a failed replica for a new one.',
+  failed: 'The server is not responding.',
   tryIt: 'Write and read',
-  tryWhy: 'Any etcd client can do the same.',
+  tryWhy: 'These operations work with any etcd client.',
   key: 'Key', value: 'Value', put: 'Put', get: 'Get', watch: 'Watch', stop: 'Stop watching',
   copy: 'Copy', copied: 'Copied', copyOf: what => `Copy the command for ${what}`,
-  answers: 'Answers',
-  got: (key, value, revision) => (value === null ? `${key} has no value (revision ${revision})` : `${key} = ${value} (revision ${revision})`),
-  watching: key => `Changes of ${key} will appear here.`,
+  answers: 'Responses',
+  got: (key, value, revision) => (value === null ? `${key} does not exist (revision ${revision})` : `${key} = ${value} (revision ${revision})`),
+  watching: key => `Changes to ${key} will appear here.`,
 
-  plots: 'The last minutes',
-  wholeRun: 'The whole run',
-  plotTitles: { writes: 'Writes a second', times: 'Time of a write', flushes: 'Flushes a write', stages: 'Time in each stage' },
-  lines: { writes: 'writes', median: 'half take at most', p99: '99 of 100 take at most', flushes: 'flushes', queued: 'queued', flushed: 'until flushed', committed: 'until committed', applied: 'until applied' },
+  plots: 'Last five minutes',
+  wholeRun: 'Entire run',
+  plotTitles: { writes: 'Throughput (writes/s)', times: 'Write latency', flushes: 'Syncs per write', stages: 'Latency by stage' },
+  lines: { writes: 'writes', median: 'median', p99: 'p99', flushes: 'syncs', queued: 'queued', flushed: 'until synced', committed: 'until committed', applied: 'until applied' },
   units: { ms: 'ms', s: 's', min: 'min', h: 'h', d: 'd' },
 };
 
@@ -246,18 +246,18 @@ const zh = {
 
   plots: '最近几分钟',
   wholeRun: '整个过程',
-  plotTitles: { writes: '每秒写入次数', times: '一次写入的时间', flushes: '每次写入的刷盘次数', stages: '每个阶段的时间' },
-  lines: { writes: '写入', median: '一半不超过', p99: '百分之九十九不超过', flushes: '刷盘', queued: '排队', flushed: '到刷盘', committed: '到提交', applied: '到应用' },
+  plotTitles: { writes: '每秒写入次数', times: '写入延迟', flushes: '每次写入的刷盘次数', stages: '各阶段延迟' },
+  lines: { writes: '写入', median: '中位数', p99: 'p99', flushes: '刷盘', queued: '排队', flushed: '到刷盘', committed: '到提交', applied: '到应用' },
   units: { ms: '毫秒', s: '秒', min: '分钟', h: '小时', d: '天' },
 };
 
 export const languages = { en, zh };
 
-/** The words in the reader's language, for every component. */
+/** Provides the strings in the user's language to all components. */
 export const Words = createContext(en);
 export const useWords = () => useContext(Words);
 
-/** The language that was chosen before, or else the browser's. */
+/** Returns the previously chosen language, or else the browser's. */
 export function firstLanguage() {
   const chosen = remembered();
   if (chosen in languages) return chosen;
@@ -265,10 +265,10 @@ export function firstLanguage() {
 }
 
 function remembered() {
-  // A browser may forbid storage: then the choice holds until the page is closed.
+  // If the browser blocks storage, the choice lasts only until the page is closed.
   try { return localStorage.getItem('language') ?? ''; } catch { return ''; }
 }
 
 export function remember(language) {
-  try { localStorage.setItem('language', language); } catch { /* The choice still holds for now. */ }
+  try { localStorage.setItem('language', language); } catch { /* The choice still applies until the page is closed. */ }
 }

@@ -1,5 +1,5 @@
-//! The commands in the replicated log, and what the store keeps beside the keys. The code is generated from
-//! `proto/command.proto`; `tests/program/generated.rs` writes it.
+//! Commands in the replicated log, and the metadata that the store keeps in addition to the keys.
+//! Generated from `proto/command.proto` by `tests/program/generated.rs`.
 #![allow(missing_docs, clippy::all, rust_2018_idioms)] // generated; documented in the .proto file
 
 include!("command/little_raft_command.rs");

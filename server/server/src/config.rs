@@ -1,4 +1,4 @@
-//! The settings of `serve`. Names, units and environment variables are etcd's.
+//! Configuration of `serve`. Flag names, units and environment variables follow etcd.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -59,125 +59,153 @@ pub use urls::Address;
 pub(crate) use urls::{authority, listed, parse, single};
 use urls::{resolve, several, socket};
 
-/// Start a replica.
+/// Start a cluster member.
 #[derive(Args, Clone, Debug)]
 pub struct ServeArgs {
-    /// YAML file with all settings, which have the names of these flags [default: none]. Other flags and variables don't count then.
-    #[arg(long)]
+    /// YAML configuration file whose keys are the names of these flags [default: none]. If set,
+    /// other flags and environment variables are ignored.
+    #[arg(long, help_heading = "Member")]
     pub config_file: Option<PathBuf>,
-    /// The replica's name and its cluster.
-    #[command(flatten)]
+    /// The member's name and initial cluster.
+    #[command(flatten, next_help_heading = "Member")]
     pub member: MemberArgs,
-    /// Directory of the replica's data [default: NAME.little-raft]
-    #[arg(long)]
+    /// Path to the data directory [default: NAME.little-raft]
+    #[arg(long, help_heading = "Member")]
     pub data_dir: Option<PathBuf>,
-    /// URLs to listen on for clients, separated by commas. unix://PATH stands for a socket in the file system.
-    #[arg(long, default_value = "http://localhost:2379")]
+    /// Comma-separated URLs to listen on for client traffic. Use unix://PATH for a Unix domain
+    /// socket.
+    #[arg(long, default_value = "http://localhost:2379", help_heading = "Client API")]
     pub listen_client_urls: String,
-    /// URLs to listen on for clients of HTTP [default: none]. With them, --listen-client-urls have only gRPC.
-    #[arg(long)]
+    /// URLs to listen on for HTTP client traffic [default: none]. If set, --listen-client-urls
+    /// serve only gRPC.
+    #[arg(long, help_heading = "Client API")]
     pub listen_client_http_urls: Option<String>,
-    /// Client URLs to publish to the cluster [default: those of --listen-client-urls]
-    #[arg(long)]
+    /// Client URLs to advertise to the cluster [default: same as --listen-client-urls]
+    #[arg(long, help_heading = "Client API")]
     pub advertise_client_urls: Option<String>,
-    /// More URLs with only the pages /metrics and /health [default: none]. --listen-client-urls have them, too.
-    #[arg(long)]
+    /// Additional URLs that serve only /metrics and /health [default: none]. Both endpoints are
+    /// also served on --listen-client-urls.
+    #[arg(long, help_heading = "Monitoring")]
     pub listen_metrics_urls: Option<String>,
-    /// URLs of a page for browsers that shows the group, like http://localhost:8080 [default: none]. It asks for a user if the cluster
-    /// has users.
-    #[arg(long)]
+    /// URLs to serve the web dashboard on, such as http://localhost:8080 [default: none]. Requires
+    /// a login if authentication is enabled.
+    #[arg(long, help_heading = "Monitoring")]
     pub listen_page_urls: Option<String>,
-    /// Metrics to keep: extensive also times the calls of clients.
-    #[arg(long, value_enum, default_value = "basic")]
+    /// Level of detail for metrics; extensive adds gRPC latency histograms.
+    #[arg(long, value_enum, default_value = "basic", help_heading = "Monitoring")]
     pub metrics: MetricsDetail,
-    /// Where traces go.
-    #[command(flatten)]
+    /// Distributed tracing.
+    #[command(flatten, next_help_heading = "Tracing")]
     pub traces: TraceArgs,
     /// The certificates for https:// client URLs.
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Client TLS")]
     pub client_certificates: ClientCertificateArgs,
-    /// The restrictions of the client ports.
-    #[command(flatten)]
+    /// Access restrictions for the client ports.
+    #[command(flatten, next_help_heading = "Client API")]
     pub access: AccessArgs,
-    /// URLs to listen on for peers, separated by commas.
-    #[arg(long, default_value = "http://localhost:2380")]
+    /// Comma-separated URLs to listen on for peer traffic.
+    #[arg(long, default_value = "http://localhost:2380", help_heading = "Clustering")]
     pub listen_peer_urls: String,
     /// The certificates for https:// peer URLs.
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Peer TLS")]
     pub peer_certificates: PeerCertificateArgs,
-    /// The versions of TLS and the cipher suites.
-    #[command(flatten)]
+    /// TLS versions and cipher suites.
+    #[command(flatten, next_help_heading = "TLS")]
     pub ciphers: CipherArgs,
-    /// new: the members in --initial-cluster bootstrap a cluster; existing: this replica joins a running cluster, or did
-    /// so earlier.
-    #[arg(long, value_enum, default_value = "new")]
+    /// Whether to bootstrap a new cluster from --initial-cluster or join an existing one.
+    #[arg(long, value_enum, default_value = "new", help_heading = "Clustering")]
     pub initial_cluster_state: ClusterState,
-    /// Peer URL of any member of a running cluster, which accepts this replica at its first start. --initial-cluster is not
-    /// needed then.
-    #[arg(long)]
+    /// Peer URL of any member of a running cluster to join on first start. Replaces
+    /// --initial-cluster.
+    #[arg(long, help_heading = "Clustering")]
     pub join: Option<String>,
-    /// Peer URL at which the others reach this replica now, if it has moved. The cluster notices, and records it.
-    #[arg(long)]
+    /// New peer URL of this member, if it has moved. The cluster updates its membership
+    /// automatically.
+    #[arg(long, help_heading = "Clustering")]
     pub advertise_peer_url: Option<String>,
-    /// Initial members that are witnesses, as name,name [default: none]; the same on all initial members
-    #[arg(long)]
+    /// Comma-separated names of the initial members that are witnesses [default: none]; must be the
+    /// same on all initial members
+    #[arg(long, help_heading = "Clustering")]
     pub initial_witnesses: Option<String>,
-    /// Start a witness, which votes but has no data. Two replicas and a witness survive the loss of any one of them.
-    #[arg(long)]
+    /// Run as a witness, which votes but stores no data. Two full members and a witness tolerate
+    /// the loss of any one of them.
+    #[arg(long, help_heading = "Member")]
     pub witness: bool,
-    /// Milliseconds between a leader's heartbeats.
-    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=60_000))]
+    /// Interval between leader heartbeats, in milliseconds.
+    #[arg(
+        long,
+        default_value_t = 50,
+        value_parser = clap::value_parser!(u64).range(1..=60_000),
+        help_heading = "Clustering"
+    )]
     pub heartbeat_interval: u64,
-    /// Milliseconds without a leader before an election.
-    #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u64).range(10..=600_000))]
+    /// Time without contact from a leader before starting an election, in milliseconds.
+    #[arg(
+        long,
+        default_value_t = 400,
+        value_parser = clap::value_parser!(u64).range(10..=600_000),
+        help_heading = "Clustering"
+    )]
     pub election_timeout: u64,
-    /// Log entries to keep before the log is cut; fewer if they have more than 64 MiB.
-    #[arg(long, default_value_t = 10_000)]
+    /// Number of log entries to retain when the log is compacted, up to 64 MiB in total.
+    #[arg(long, default_value_t = 10_000, help_heading = "Storage")]
     pub snapshot_count: u64,
-    /// Size of the store in bytes at which writes are refused; 0 stands for 2 GiB.
-    #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
+    /// Store size in bytes at which writes are rejected; 0 means 2 GiB.
+    #[arg(long, default_value_t = 0, allow_negative_numbers = true, help_heading = "Storage")]
     pub quota_backend_bytes: i64,
-    /// Unit of --auto-compaction-retention: periodic for time, revision for a number of revisions.
-    #[arg(long, value_enum, default_value = "periodic")]
+    /// How to interpret --auto-compaction-retention: periodic for a duration, revision for a number
+    /// of revisions.
+    #[arg(long, value_enum, default_value = "periodic", help_heading = "Storage")]
     pub auto_compaction_mode: CompactionMode,
-    /// Part of the history to keep, like 30m, or 12 for twelve hours; 0 keeps all of it.
-    #[arg(long, default_value = "0")]
+    /// Amount of key history to retain, such as 30m, or 12 for twelve hours; 0 disables automatic
+    /// compaction.
+    #[arg(long, default_value = "0", help_heading = "Storage")]
     pub auto_compaction_retention: String,
-    /// Largest request in bytes; at most 16 MiB.
-    #[arg(long, default_value_t = limits::REQUEST_BYTES)]
+    /// Maximum request size in bytes, up to 16 MiB.
+    #[arg(long, default_value_t = limits::REQUEST_BYTES, help_heading = "Client API")]
     pub max_request_bytes: u64,
-    /// Most operations in a transaction.
-    #[arg(long, default_value_t = 128)]
+    /// Maximum number of operations in a transaction.
+    #[arg(long, default_value_t = 128, help_heading = "Client API")]
     pub max_txn_ops: u32,
-    /// Tokens that users get for their password: simple ones, or signed ones for other programs, as
+    /// Type of authentication token: simple, or a JWT that other services can verify, as in
     /// jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m
-    #[arg(long, default_value = "simple", value_parser = auth_token)]
+    #[arg(
+        long,
+        default_value = "simple",
+        value_parser = auth_token,
+        help_heading = "Authentication"
+    )]
     pub auth_token: AuthToken,
-    /// Seconds for which a simple token counts after its last use.
-    #[arg(long, default_value_t = limits::TOKEN_SECONDS)]
+    /// Lifetime of a simple token after its last use, in seconds.
+    #[arg(long, default_value_t = limits::TOKEN_SECONDS, help_heading = "Authentication")]
     pub auth_token_ttl: u64,
-    /// Cost of hashing a password, and of guessing it; each step doubles it.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(4..=31))]
+    /// bcrypt cost factor for password hashing; each increment doubles the work.
+    #[arg(
+        long,
+        default_value_t = 10,
+        value_parser = clap::value_parser!(u32).range(4..=31),
+        help_heading = "Authentication"
+    )]
     pub bcrypt_cost: u32,
-    /// Time after which an idle watch hears that nothing has happened, if its client asks for that; at least 100ms.
-    #[arg(long, default_value = "10m", value_parser = seconds)]
+    /// Interval between progress notifications for idle watches that request them; at least 100ms.
+    #[arg(long, default_value = "10m", value_parser = seconds, help_heading = "Client API")]
     pub watch_progress_notify_interval: Duration,
-    /// The name of that flag in etcd 3.5.
+    /// The etcd 3.5 name of the previous flag.
     #[arg(long, hide = true, value_parser = seconds)]
     pub experimental_watch_progress_notify_interval: Option<Duration>,
-    /// How the member heals.
-    #[command(flatten)]
+    /// Self-healing options.
+    #[command(flatten, next_help_heading = "Self-healing")]
     pub healing: HealingArgs,
-    /// The archive, from which any moment can be restored.
-    #[command(flatten)]
+    /// The archive for point-in-time recovery.
+    #[command(flatten, next_help_heading = "Archive")]
     pub archive: WriteArgs,
     /// Log level: error, warn, info, debug or trace.
-    #[arg(long, default_value = "info", value_parser = log_level)]
+    #[arg(long, default_value = "info", value_parser = log_level, help_heading = "Monitoring")]
     pub log_level: tracing::Level,
-    /// Exit when standard input ends: for a parent process that must not leave the server behind.
+    /// Exit when standard input is closed, so that the server does not outlive its parent process.
     #[arg(long, hide = true)]
     pub exit_with_stdin: bool,
-    /// etcd's flags that mean nothing here.
+    /// etcd flags that are accepted but have no effect.
     #[command(flatten)]
     pub unused: EtcdFlags,
 }
@@ -187,8 +215,9 @@ impl ServeArgs {
         self.join.is_some() || self.initial_cluster_state == ClusterState::Existing
     }
 
-    /// Whether these flags can start an empty directory in place of this member. A member that has begun needs none of them, so they
-    /// may be gone. They would then describe a new cluster of one.
+    /// Returns whether these flags can re-create the member `former` in an empty directory. An
+    /// initialized member no longer needs the flags, so they may have been removed, in which case
+    /// they would describe a new single-member cluster.
     fn is_first_start_of(&self, former: &Identity) -> bool {
         let described = self.member.initial_members();
         described.is_ok_and(|(own, all)| {
@@ -198,122 +227,123 @@ impl ServeArgs {
     }
 }
 
-/// Reads a log level. etcd has more names for the gravest one.
+/// Parses a log level, accepting etcd's additional names for the most severe one.
 fn log_level(text: &str) -> Result<tracing::Level, String> {
     match text {
         "dpanic" | "panic" | "fatal" => Ok(tracing::Level::ERROR),
         _ => text
             .parse()
-            .map_err(|_| "it is error, warn, info, debug or trace".into()),
+            .map_err(|_| "expected error, warn, info, debug or trace".into()),
     }
 }
 
-/// Whether the cluster is new or exists.
+/// The value of `--initial-cluster-state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ClusterState {
-    /// The initial members create the cluster.
+    /// Bootstrap a new cluster.
     New,
-    /// The cluster exists already.
+    /// Join an existing cluster.
     Existing,
 }
 
-/// The metrics to keep.
+/// The level of detail for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum MetricsDetail {
-    /// Counts, sizes, and times of the replica's own work.
+    /// Counters, sizes and internal latencies.
     Basic,
-    /// Also the time of each call.
+    /// Basic metrics plus gRPC request latencies.
     Extensive,
 }
 
-/// Checked settings.
+/// The validated server configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This replica's id.
+    /// This member's ID.
     pub id: ReplicaId,
-    /// This replica's name.
+    /// This member's name.
     pub name: String,
-    /// This replica's peer URL.
+    /// This member's peer URL.
     pub peer_url: String,
-    /// Whether this replica has started in its data directory before. Then that directory decides who it is and in which
-    /// cluster, whatever the flags say that begin with --initial.
+    /// Whether the data directory is already initialized. If so, it determines the member's
+    /// identity and cluster, and the `--initial-*` flags are ignored.
     pub has_begun: bool,
-    /// The member that has lived in the data directory, by its mark.
+    /// The member that previously used the data directory, according to the member file.
     pub former_id: Option<ReplicaId>,
-    /// Whether this replica joins an existing cluster, now or earlier, instead of bootstrapping one.
+    /// Whether this member joins, or has joined, an existing cluster instead of bootstrapping one.
     pub joins: bool,
-    /// The `host:port` of the member that accepts this replica at its first start.
+    /// The `host:port` of the member to contact when joining on first start.
     pub join_at: Option<String>,
-    /// The `host:port` at which the others reach this replica, if it has moved.
+    /// This member's new `host:port`, if it has moved.
     pub moved_to: Option<String>,
-    /// Whether this replica is a witness, which votes but has no data.
+    /// Whether this member is a witness, which votes but stores no data.
     pub is_witness: bool,
-    /// All initial members, in the order of their ids. If this replica joins or has begun, these are the members named in its
-    /// flags, and itself.
+    /// The initial members, sorted by ID. For a joining or already initialized member, these are
+    /// the members named in its flags plus the member itself.
     pub initial_members: Vec<InitialMember>,
     /// The data directory.
     pub data_dir: PathBuf,
-    /// How this member repairs itself.
+    /// The self-healing options.
     pub healing: HealingOptions,
-    /// The time between two passes over the store, if there are any.
+    /// The interval between scrubs of the store, or `None` if scrubbing is disabled.
     pub scrub_interval: Option<Duration>,
-    /// The archive and how it is written, if there is one. A witness has none.
+    /// The archive and its write settings, if configured. Always `None` for a witness.
     pub archive: Option<(Archive, Settings)>,
-    /// Whether an empty initial member waits for all the others.
+    /// Whether an initial member with an empty data directory waits for all other initial members.
     pub waits_for_all: bool,
-    /// The cluster's token.
+    /// The cluster token.
     pub token: String,
-    /// The ports where the server listens for clients.
+    /// The ports on which the server listens for clients.
     pub client_ports: Vec<ClientPort>,
-    /// The restrictions of these ports.
+    /// Access restrictions for the client ports.
     pub access: Access,
-    /// Whether the common name in a client's certificate stands for a user.
+    /// Whether the common name in a client certificate is used as the user name.
     pub certificates_name_users: bool,
-    /// Whether calls are timed.
+    /// Whether request latencies are recorded.
     pub has_extensive_metrics: bool,
-    /// Where traces go, if they are wanted.
+    /// The tracing configuration, if tracing is enabled.
     pub traces: Option<TraceConfig>,
-    /// The client URLs published to the cluster.
+    /// The client URLs advertised to the cluster.
     pub client_urls: Vec<String>,
-    /// The addresses where the replica listens for peers.
+    /// The addresses on which the server listens for peers.
     pub peer_addresses: Vec<SocketAddr>,
-    /// The certificates, if the members speak TLS with each other.
+    /// The TLS configuration for peer traffic, if enabled.
     pub peer_tls: Option<Tls>,
     /// The certificates of all ports.
     pub certificates_in_use: Vec<CertificateSource>,
-    /// Whether whoever reaches the peer port can speak as a member.
+    /// Whether the peer port is unauthenticated, so that any client can impersonate a member.
     pub trusts_everybody: bool,
-    /// The time between heartbeats.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// The time without a leader before an election.
+    /// The election timeout.
     pub election_timeout: Duration,
-    /// The number of log entries to keep.
+    /// The number of log entries to retain.
     pub snapshot_count: u64,
-    /// The size of the store in bytes at which writes are refused.
+    /// The store size in bytes at which writes are rejected.
     pub quota_bytes: u64,
-    /// The part of the history that automatic compaction keeps, if there is one.
+    /// The history retained by automatic compaction, or `None` if it is disabled.
     pub retention: Option<Retention>,
-    /// The largest request in bytes.
+    /// The maximum request size in bytes.
     pub request_bytes_max: usize,
-    /// The most operations in a transaction.
+    /// The maximum number of operations in a transaction.
     pub txn_ops_max: usize,
-    /// The kind of tokens that users get.
+    /// The type of authentication token.
     pub auth_token: AuthToken,
-    /// The time for which a simple token counts after its last use.
+    /// The lifetime of a simple token after its last use.
     pub auth_token_ttl: Duration,
-    /// The cost of hashing a password; each step doubles it.
+    /// The bcrypt cost factor.
     pub bcrypt_cost: u32,
-    /// The time after which an idle watch hears that nothing has happened.
+    /// The interval between progress notifications for idle watches.
     pub progress_interval: Duration,
-    /// The partition by which the parent process can cut this replica off, in a demonstration.
+    /// A simulated network partition that the parent process controls. Used by the demo.
     pub partition: Option<Partition>,
 }
 
 impl Config {
-    /// Checks settings against each other.
+    /// Validates the arguments and builds the configuration.
     ///
     /// # Errors
-    /// If a setting can't be used; the error says which and why.
+    ///
+    /// Returns an error if a flag is invalid or conflicts with another flag.
     pub fn new(args: &ServeArgs) -> Result<Self, ConfigError> {
         check_timing(args)?;
         let data_dir = args.data_dir.clone();
@@ -408,7 +438,7 @@ impl Config {
         })
     }
 
-    /// Returns the names and addresses of this machine that clients are told.
+    /// Returns the host names and addresses advertised to clients.
     pub(crate) fn client_hosts(&self) -> Vec<String> {
         let urls = self.client_urls.iter();
         let hosts = urls.filter_map(|url| parse("--advertise-client-urls", url).ok());
@@ -417,7 +447,7 @@ impl Config {
     }
 }
 
-/// Returns the certificates for a peer URL that asks for TLS.
+/// Returns the peer TLS configuration if the peer URL uses TLS.
 fn peer_tls(listens: &str, args: &ServeArgs) -> Result<Option<Tls>, ConfigError> {
     let flag = "--listen-peer-urls";
     args.peer_certificates.check()?;
@@ -428,7 +458,7 @@ fn peer_tls(listens: &str, args: &ServeArgs) -> Result<Option<Tls>, ConfigError>
             wanted: "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --peer-auto-tls",
         }),
         (false, Some(_)) => {
-            tracing::warn!("{flag}: {listens} has no TLS; with https:// it has");
+            tracing::warn!("{flag}: {listens} does not use TLS; use https:// to enable it");
             Ok(None)
         }
         (_, tls) => Ok(tls),
@@ -440,7 +470,7 @@ fn peer_addresses(listens: &[&str]) -> Result<Vec<SocketAddr>, ConfigError> {
     let resolved = listens
         .iter()
         .map(|url| resolve(flag, authority(flag, url)?));
-    // A port can be opened only once, whatever its names are.
+    // Several URLs may resolve to the same address, which can be bound only once.
     let mut addresses = Vec::new();
     for address in resolved {
         let address = address?;
@@ -451,7 +481,7 @@ fn peer_addresses(listens: &[&str]) -> Result<Vec<SocketAddr>, ConfigError> {
     Ok(addresses)
 }
 
-/// Checks that all members speak TLS with each other, or none.
+/// Checks that either all peer URLs use TLS or none do.
 fn check_schemes(listens: &[&str], members: &[InitialMember]) -> Result<(), ConfigError> {
     let is_tls = |url: &str| url.trim().to_ascii_lowercase().starts_with("https://");
     let members = members.iter().map(|member| &member.peer_url[..]);
@@ -476,26 +506,28 @@ fn check_timing(args: &ServeArgs) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Checks a timing for the whole group by the rules for the flags of `serve`.
+/// Validates cluster-wide timing with the same rules as the flags of `serve`.
 ///
 /// # Errors
-/// If a value can't be used; the text says which and why.
+///
+/// Returns a message that describes the invalid value.
 pub fn check_group_timing(timing: Timing) -> Result<(), String> {
     let (heartbeat, election) = (timing.heartbeat, timing.election);
     if heartbeat < Duration::from_millis(1) || heartbeat > Duration::from_secs(60) {
         return Err(format!(
-            "a heartbeat every {heartbeat:?} can't be used; it may be 1ms to 60s; nothing was changed"
+            "heartbeat interval {heartbeat:?} is out of range (1ms to 60s); nothing was changed"
         ));
     }
     if election > Duration::from_secs(600) {
         return Err(format!(
-            "an election timeout of {election:?} can't be used; it may be 600s at most; nothing was changed"
+            "election timeout {election:?} is out of range (at most 600s); nothing was changed"
         ));
     }
     if election < 5 * heartbeat {
         return Err(format!(
-            "the election timeout {election:?} must be at least five times the heartbeat {heartbeat:?}, else a lost \
-             heartbeat is an election; nothing was changed"
+            "the election timeout {election:?} must be at least five times the heartbeat interval \
+             {heartbeat:?}, so that a lost heartbeat does not trigger an election; nothing was \
+             changed"
         ));
     }
     timing
@@ -509,7 +541,8 @@ fn address_in(flag: &'static str, url: Option<&String>) -> Result<Option<String>
     Ok(address.map(str::to_owned))
 }
 
-/// Marks the witnesses among the initial members. Fails if --initial-witnesses and --witness disagree about this replica.
+/// Marks the witnesses among the initial members. Fails if `--initial-witnesses` and `--witness`
+/// disagree about this member.
 fn name_witnesses(
     args: &ServeArgs,
     initial_members: &mut [InitialMember],

@@ -1,4 +1,5 @@
-//! The contents of a data directory: the log, and beside it the store of a full replica or the mark of a witness.
+//! The layout of a data directory: the log, plus either the store (full member) or a marker file
+//! (witness).
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -13,56 +14,57 @@ use rustix::io::Errno;
 
 const MARK: &str = "This directory is a witness's: little-raft serve --witness\n";
 
-/// The error of a data directory that can't be used.
+/// An error that makes a data directory unusable.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DirError {
     /// The directory belongs to a witness.
     #[error(
-        "{} is a witness's, without data: start it with --witness; to make it a full replica, remove the member, and \
-         add it anew with another directory", .0.display()
+        "{} belongs to a witness; start it with --witness, or, to make it a full member, remove \
+         the member and add it again with a new data directory", .0.display()
     )]
     IsWitness(PathBuf),
-    /// The directory belongs to a full replica.
+    /// The directory belongs to a full member.
     #[error(
-        "{} is a full replica's, with data: start it without --witness; to make it a witness, remove the member, and \
-         add it anew with another directory", .0.display()
+        "{} belongs to a full member; start it without --witness, or, to make it a witness, \
+         remove the member and add it again with a new data directory", .0.display()
     )]
     HasData(PathBuf),
-    /// etcd's data is there.
+    /// The directory contains etcd data.
     #[error(
-        "{} holds data of etcd, which this program can't read: name another --data-dir, and copy the keys with \
-         `etcdctl make-mirror`", .0.display()
+        "{} contains etcd data, which this server cannot read; use another --data-dir, and \
+         migrate with `etcdctl snapshot save` and `little-raft snapshot restore`", .0.display()
     )]
     OfEtcd(PathBuf),
-    /// The operating system refuses access.
-    #[error("can't use the data directory {}: {source}; {}", path.display(), remedy(source))]
+    /// The directory cannot be accessed.
+    #[error("cannot use the data directory {}: {source}; {}", path.display(), remedy(source))]
     Io {
         /// The path.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
-/// Returns advice for a file or directory that the system refuses, in the same words as the log.
+/// Returns a hint for resolving an I/O error, worded like the hints of the write-ahead log.
 pub(crate) fn remedy(refused: &io::Error) -> &'static str {
     if let Some(Errno::NOLCK | Errno::NOSYS | Errno::NOTSUP) = Errno::from_io_error(refused) {
-        return "its file system lacks something that is needed, such as locks; put --data-dir on a local disk";
+        return "the file system lacks a required feature, such as file locks; put --data-dir on \
+             a local disk";
     }
     if is_out_of_files(refused) {
         return "raise the limit on open files (`ulimit -n`)";
     }
     match refused.kind() {
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
-            "correct its owner or permissions"
+            "check its owner and permissions"
         }
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "make room and start again",
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free up disk space and restart",
         _ => "check the disk",
     }
 }
 
-/// Returns whether this process, or the machine, has too many open files.
+/// Returns whether the process or the system has run out of file descriptors.
 pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     let error = Errno::from_io_error(error);
     matches!(error, Some(Errno::MFILE | Errno::NFILE))
@@ -73,29 +75,30 @@ pub fn log_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("raft")
 }
 
-/// Returns the identity of the replica that has started in this directory before. An unreadable one counts as none;
-/// opening the log later reports the error.
+/// Returns the identity of the member that previously started in this directory. An unreadable
+/// identity yields `None`; the error is reported later, when the log is opened.
 pub(crate) fn recorded(data_dir: &Path) -> Option<Identity> {
     let identity = WalStorage::new(log_dir(data_dir)).identity();
     identity.ok().flatten()
 }
 
-/// Returns the file of a replica's store.
+/// Returns the path of the store file.
 pub(crate) fn store_file(data_dir: &Path) -> PathBuf {
     data_dir.join("store.redb")
 }
 
-/// Returns the file with the key that signs this member's simple tokens.
+/// Returns the path of the key that signs this member's simple tokens.
 pub(crate) fn token_key_file(data_dir: &Path) -> PathBuf {
     data_dir.join("token.key")
 }
 
-/// Returns the file with the names of members: on each line an id, a space and a name.
+/// Returns the path of the member names file. Each line holds an ID, a space and a name.
 fn names_file(data_dir: &Path) -> PathBuf {
     data_dir.join("names")
 }
 
-/// Notes the names of members for `play`. It can't read them from the store, which a running server has locked.
+/// Saves member names for `replay`, which cannot read them from the store while a running server
+/// holds its lock.
 pub(crate) fn note_names<'a>(
     data_dir: &Path,
     names: impl Iterator<Item = (ReplicaId, &'a str)>,
@@ -111,7 +114,7 @@ pub(crate) fn note_names<'a>(
     create(&names_file(data_dir))?.write_all(lines.collect::<String>().as_bytes())
 }
 
-/// Returns the noted names by id. A missing or unreadable file has none.
+/// Returns the saved names by ID, or an empty map if the file is missing or unreadable.
 pub(crate) fn names(data_dir: &Path) -> BTreeMap<String, String> {
     let text = fs::read_to_string(names_file(data_dir)).unwrap_or_default();
     let pairs = text.lines().filter_map(|line| line.split_once(' '));
@@ -119,14 +122,15 @@ pub(crate) fn names(data_dir: &Path) -> BTreeMap<String, String> {
     pairs.map(|(id, name)| (id.into(), name.into())).collect()
 }
 
-/// Creates the directory, or checks that it belongs to the same kind of member. The log can check that too, but only
-/// once it has a member list, and by then there would be a store.
+/// Creates the directory, or checks that it belongs to the same kind of member (full or witness).
+/// The log performs the same check, but only once it has a member list, and by then a store would
+/// have been created.
 pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
     let failed = |source| DirError::Io {
         path: data_dir.into(),
         source,
     };
-    // Without this, the server would begin an empty cluster in place of a full one.
+    // Otherwise, the server would bootstrap an empty cluster in place of the existing etcd cluster.
     if data_dir.join("member").exists() && !log_dir(data_dir).exists() {
         return Err(DirError::OfEtcd(data_dir.into()));
     }
@@ -141,7 +145,7 @@ pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
     }
 }
 
-/// Creates a directory that only its owner can use, as etcd does.
+/// Creates a directory that only its owner can access, as etcd does.
 pub(crate) fn make(dir: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     #[cfg(unix)]
@@ -149,14 +153,16 @@ pub(crate) fn make(dir: &Path) -> io::Result<()> {
     builder.recursive(true).create(dir)
 }
 
-/// Returns the options that open a file, or create it for its owner alone. Its directory may be open to others.
+/// Returns options that open a file or create it with owner-only permissions, because its directory
+/// may be accessible to other users.
 pub(crate) fn private() -> OpenOptions {
     let mut options = File::options();
     options.read(true).write(true).create(true).mode(0o600);
     options
 }
 
-/// Creates an empty file for its owner alone. A file with this name is removed first: others may have the right to read that one.
+/// Creates an empty file with owner-only permissions. An existing file is removed first, because it
+/// may be readable by other users.
 pub(crate) fn create(path: &Path) -> io::Result<File> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -164,7 +170,7 @@ pub(crate) fn create(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Writes a small file for its owner alone, and flushes it. A missing directory is created.
+/// Writes and syncs a small file with owner-only permissions, creating its directory if necessary.
 pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
     path.parent().map_or(Ok(()), make)?;
     let mut file = create(path)?;
@@ -172,13 +178,14 @@ pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Renames a file or directory whose content is flushed, so that the new name survives a crash too.
+/// Durably renames a file or directory whose contents are already synced.
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     keep_name(to)
 }
 
-/// Makes the name of a file durable. The process that gave this name may have been killed before it did so.
+/// Syncs the parent directory of `path`. The process that created the file may have been killed
+/// before doing so.
 pub(crate) fn keep_name(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
@@ -194,7 +201,7 @@ mod tests {
     fn nobody_else_reads_the_data() {
         let name = format!("little-raft-private-{}", std::process::id());
         let dir = std::env::temp_dir().join(name);
-        make(&dir).expect("the temporary folder is writable");
+        make(&dir).expect("temp dir should be writable");
         let mode = fs::metadata(&dir).map(|metadata| metadata.permissions().mode() & 0o777);
         let _ = fs::remove_dir(&dir);
         assert_eq!(mode.ok(), Some(0o700));

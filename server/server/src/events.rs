@@ -1,4 +1,4 @@
-//! From the events of replicas to what the page tells, in its languages.
+//! Converts replica events to localized dashboard events.
 
 mod chinese;
 #[cfg(test)]
@@ -11,10 +11,12 @@ use little_raft::internals::VoteRefusal;
 use little_raft::status::{Event, RaftEvent, State};
 use little_raft_page::frame::{Kind, PageEvent, Text};
 
-/// A flush that takes longer is told. Heartbeats come as often, so followers begin to wait.
+/// Syncs slower than this are shown on the dashboard. At this latency, comparable to the heartbeat
+/// interval, followers start to wait.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
 
-/// Returns what the page tells of an event. There is nothing to tell of events that come all the time, and nobody asks for their `time`.
+/// Converts an event for the dashboard. Returns `None` for high-frequency events, without calling
+/// `time`.
 pub fn page_event(
     time: impl FnOnce() -> f64,
     replica: ReplicaId,
@@ -39,7 +41,7 @@ pub fn page_event(
 fn kind(event: &Event) -> Option<Kind> {
     Some(match event {
         Event::Raft(RaftEvent::Matches(_)) => return None,
-        // The reason for a campaign is told, and then who leads. These come in between.
+        // Skip the intermediate states between the start of a campaign and its result.
         Event::Raft(RaftEvent::Leadership {
             state: State::PreCandidate,
             ..
@@ -49,7 +51,7 @@ fn kind(event: &Event) -> Option<Kind> {
             leader: None,
             ..
         }) => return None,
-        // Initial members do so until they have heard of each other.
+        // Initial members reject votes until they have contacted each other.
         Event::Raft(RaftEvent::VoteRefused(_, VoteRefusal::MayNotVote)) => return None,
         Event::Raft(
             RaftEvent::Leadership { .. }
@@ -68,7 +70,7 @@ fn kind(event: &Event) -> Option<Kind> {
         Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
         Event::Stopped(reason) if reason.is_failure() => Kind::Trouble,
         Event::Stopped(_) => Kind::Remark,
-        // `Unreachable` comes again and again, and the page shows who is silent.
+        // `Unreachable` repeats constantly, and the dashboard already marks unreachable members.
         _ => return None,
     })
 }

@@ -1,7 +1,9 @@
-//! A key-value, config and service-discovery server on Little Raft that etcd clients use unchanged.
+//! An etcd-compatible key-value server for configuration and service discovery, built on Little
+//! Raft.
 //!
-//! [`store`] is the replicated state machine, [`api`] answers clients, and [`node`] is the replica between them. [`serve`] starts
-//! them all. Each module uses only those below it, in the order of `ARCHITECTURE.md`.
+//! [`store`] is the replicated state machine, [`api`] serves clients, and [`node`] is the replica
+//! that connects them. [`serve`] starts all three. Modules are layered as described in
+//! `ARCHITECTURE.md`.
 
 pub mod api;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! The program and its command line. All that its commands do is in libraries.
+//! The `little-raft` binary. It parses the command line and delegates to the library crates.
 
 mod manual;
 
@@ -19,11 +19,12 @@ use little_raft_server::skip::{self, SkipArgs};
 use manual::{CompletionArgs, ManualArgs};
 use mimalloc::MiMalloc;
 
-/// It gives memory back after a peak, and takes less processor time than the system's (`benches/README.md`).
+/// mimalloc returns memory to the OS after a peak and uses less CPU time than the system allocator
+/// (see `benches/README.md`).
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// A key-value, config and service-discovery server that etcd clients use unchanged.
+/// An etcd-compatible key-value server for configuration and service discovery.
 #[derive(Parser, Debug)]
 #[command(name = "little-raft", version)]
 struct Line {
@@ -35,24 +36,25 @@ struct Line {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Start a replica.
+    /// Start a cluster member.
     Serve(Box<ServeArgs>),
-    /// Make a stopped replica the only member of a new cluster, after its cluster has lost its majority for good.
+    /// Recover from permanent quorum loss by making a stopped member the only member of a new
+    /// cluster.
     Recover(RecoverArgs),
     Skip(SkipArgs),
     Play(PlayArgs),
-    /// Start three replicas and show what they can do: elect, write, read, kill, restart, prove.
+    /// Run a three-member demo cluster that shows elections, writes, reads, failover and restarts.
     Demo(DemoArgs),
     #[command(flatten)]
     Client(ClientCommand),
-    /// Save, check and restore backups of the store.
+    /// Save, verify and restore backups of the store.
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Look into an archive: which moments it has, and what a key was at one of them.
+    /// Inspect an archive: list its restorable time ranges, or read keys at a point in time.
     #[command(subcommand)]
     Archive(ArchiveCommand),
     Completion(CompletionArgs),
-    // For those who make packages.
+    // For packagers.
     #[command(hide = true)]
     Manual(ManualArgs),
 }
@@ -86,12 +88,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints why a command has failed, if it has.
+/// Prints the error, if any, and returns the exit code.
 fn end<E: Display>(result: Result<(), E>, code: impl Fn(&E) -> ExitCode) -> ExitCode {
     let Err(error) = result else {
         return ExitCode::SUCCESS;
     };
-    // The exit code reports the failure even if nobody can read this text.
+    // The exit code still reports the failure if stderr is closed.
     let _ = writeln!(io::stderr(), "little-raft: {error}");
     code(&error)
 }
@@ -100,7 +102,7 @@ fn failure(_: &io::Error) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Returns this program's arguments. Those of `serve` may be written as for etcd.
+/// Returns the command-line arguments. Those of `serve` may use etcd's Go-style syntax.
 fn arguments(command: &clap::Command) -> Vec<OsString> {
     let args: Vec<OsString> = std::env::args_os().collect();
     let serve = command.find_subcommand("serve");

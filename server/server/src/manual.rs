@@ -1,4 +1,4 @@
-//! Manual pages and completions for shells. Both are made from the command line itself, so they are always complete.
+//! Manual pages and shell completions, generated from the clap definitions.
 
 use std::fs;
 use std::io::{self, Write};
@@ -7,17 +7,17 @@ use std::path::PathBuf;
 use clap::{Args, Command};
 use clap_complete::Shell;
 
-/// Print the completions for a shell. For bash: source <(little-raft completion bash)
+/// Print shell completions. For bash: source <(little-raft completion bash)
 #[derive(Args, Debug)]
 pub struct CompletionArgs {
-    /// The shell.
+    /// Shell to generate completions for.
     shell: Shell,
 }
 
-/// Write the manual pages, one for each command.
+/// Write a manual page for each command.
 #[derive(Args, Debug)]
 pub struct ManualArgs {
-    /// The directory for the files.
+    /// Output directory.
     directory: PathBuf,
 }
 

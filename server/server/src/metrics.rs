@@ -1,5 +1,6 @@
-//! The metrics of this server. Names, types and labels are etcd's, so that its dashboards and alerts work unchanged. What a
-//! replica does comes from the library's events; sizes and positions are read when somebody asks for the page.
+//! Prometheus metrics. Names, types and labels match etcd's, so that its dashboards and alerts work
+//! unchanged. Activity metrics are updated from the library's events; sizes and log positions are
+//! read at scrape time.
 
 mod archive;
 
@@ -23,7 +24,7 @@ use crate::store::Reader;
 /// All metrics of a server.
 pub struct Metrics {
     registry: Registry,
-    /// The calls of clients.
+    /// Client request metrics.
     pub calls: CallMetrics,
     peers: PeerMetrics,
     archive: ArchiveMetrics,
@@ -31,25 +32,25 @@ pub struct Metrics {
     is_leader: IntGauge,
     is_learner: IntGauge,
     leader_changes: IntCounter,
-    /// The leader that was heard of last, or 0.
+    /// The most recently observed leader, or 0.
     leader: AtomicU64,
     committed: IntGauge,
     applied: IntGauge,
     pending: IntGauge,
     failed: IntCounter,
-    /// A witness has none.
+    /// Unset on a witness.
     store: OnceLock<StoreMetrics>,
     flushes: Histogram,
-    /// In the order of [`Stage`](little_raft::status::Stage).
+    /// Indexed by [`Stage`](little_raft::status::Stage).
     stages: [Histogram; 4],
     elections: IntCounterVec,
     is_healing: IntGauge,
     last_repair: IntGauge,
 }
 
-/// The metrics of the store's file.
+/// Metrics of the store file.
 struct StoreMetrics {
-    /// It is absent during a repair.
+    /// `None` during a repair.
     reader: Mutex<Option<Reader>>,
     size: IntGauge,
     size_in_use: IntGauge,
@@ -61,27 +62,27 @@ impl StoreMetrics {
     }
 }
 
-/// The metrics of calls, in the words of etcd's gRPC library.
+/// Request metrics, named as in etcd's gRPC library.
 pub struct CallMetrics {
-    /// By type, service and method.
+    /// Started requests, by type, service and method.
     pub started: IntCounterVec,
-    /// By type, service, method and code.
+    /// Completed requests, by type, service, method and status code.
     pub handled: IntCounterVec,
-    /// By type, service and method; only with `--metrics extensive`.
+    /// Request latency, by type, service and method. Requires `--metrics extensive`.
     pub seconds: Option<HistogramVec>,
-    /// The bytes of requests.
+    /// Total bytes received from clients.
     pub received: IntCounter,
-    /// The bytes of answers.
+    /// Total bytes sent to clients.
     pub sent: IntCounter,
 }
 
-/// The metrics of the way to other members, each with their id.
+/// Peer network metrics, labeled by member ID.
 struct PeerMetrics {
     sent: IntCounterVec,
     received: IntCounterVec,
     failures: IntCounterVec,
     round_trips: HistogramVec,
-    /// To look up a label costs more than to count.
+    /// A cache, because a label lookup costs more than incrementing a counter.
     known: RwLock<BTreeMap<ReplicaId, Arc<Peer>>>,
 }
 
@@ -92,7 +93,7 @@ struct Peer {
     round_trips: Histogram,
 }
 
-/// A proposal that has not ended.
+/// A guard that counts a proposal as pending.
 pub struct Pending<'a>(&'a IntGauge);
 
 impl Drop for Pending<'_> {
@@ -101,14 +102,14 @@ impl Drop for Pending<'_> {
     }
 }
 
-/// Registers metrics, whose names are all known here.
+/// Registers metrics with static names.
 struct Registrar(Registry);
 
 impl Registrar {
     fn add<M: Collector + Clone + 'static>(&self, metric: prometheus::Result<M>) -> M {
-        let metric = metric.expect("its name and labels are valid");
+        let metric = metric.expect("metric name and labels should be valid");
         let added = self.0.register(Box::new(metric.clone()));
-        added.expect("no other has its name");
+        added.expect("metric names should be unique");
         metric
     }
 
@@ -124,7 +125,7 @@ impl Registrar {
         self.add(IntCounterVec::new(Opts::new(name, help), labels))
     }
 
-    /// Buckets begin with `first` seconds and double `count` times.
+    /// Registers a histogram with `count` buckets that start at `first` seconds and double in size.
     fn times(
         &self,
         name: &str,
@@ -133,12 +134,12 @@ impl Registrar {
         first: f64,
         count: usize,
     ) -> HistogramVec {
-        let buckets = exponential_buckets(first, 2.0, count).expect("they rise");
+        let buckets = exponential_buckets(first, 2.0, count).expect("bucket parameters should be valid");
         let options = HistogramOpts::new(name, help).buckets(buckets);
         self.add(HistogramVec::new(options, labels))
     }
 
-    /// A gauge that is always 1, and whose label tells something.
+    /// Registers an info metric: a gauge that is always 1 and carries its value in a label.
     fn fact(&self, name: &str, help: &str, label: &str, value: &str) {
         let gauge = self.add(IntGaugeVec::new(Opts::new(name, help), &[label]));
         gauge.with_label_values(&[value]).set(1);
@@ -146,26 +147,27 @@ impl Registrar {
 }
 
 impl Metrics {
-    /// Registers the metrics of the replica `id`. If they are `extensive`, calls are timed.
+    /// Registers the metrics of member `id`. If `is_extensive` is set, request latencies are
+    /// recorded too.
     pub fn new(id: ReplicaId, is_extensive: bool) -> Arc<Self> {
         let to = Registrar(Registry::new());
         let version = ETCD_VERSION;
         to.fact(
             "etcd_server_id",
-            "This member's id.",
+            "The ID of this member.",
             "server_id",
             &id.to_string(),
         );
         to.fact(
             "etcd_server_version",
-            "The version that clients see.",
+            "The etcd version reported to clients.",
             "server_version",
             version,
         );
         let minor = version.rsplit_once('.').map_or(version, |(minor, _)| minor);
         to.fact(
             "etcd_cluster_version",
-            "The cluster's version.",
+            "The cluster version.",
             "cluster_version",
             minor,
         );
@@ -173,25 +175,25 @@ impl Metrics {
         to.0.register(Box::new(
             prometheus::process_collector::ProcessCollector::for_self(),
         ))
-        .expect("no other has its names");
+        .expect("metric names should be unique");
         let stages = to.times(
             "little_raft_write_stage_seconds",
-            "Seconds that writes spend in each stage.",
+            "Write latency by stage, in seconds.",
             &["stage"],
             0.000_1,
             16,
         );
         let elections = to.counters(
             "little_raft_elections_total",
-            "Elections that this member began.",
+            "Total number of elections started by this member.",
             &["cause"],
         );
-        for cause in ["silence", "transfer"] {
+        for cause in ["timeout", "transfer"] {
             elections.with_label_values(&[cause]);
         }
         let flushes = to.times(
             "etcd_disk_wal_fsync_duration_seconds",
-            "Seconds to write and flush the log.",
+            "Latency of writing and syncing the write-ahead log, in seconds.",
             &[],
             0.001,
             14,
@@ -200,12 +202,12 @@ impl Metrics {
             calls: CallMetrics::new(&to, is_extensive),
             peers: PeerMetrics::new(&to),
             archive: ArchiveMetrics::new(&to),
-            has_leader: to.gauge("etcd_server_has_leader", "1 if a leader is known."),
-            is_leader: to.gauge("etcd_server_is_leader", "1 if this member leads."),
-            is_learner: to.gauge("etcd_server_is_learner", "1 if this member doesn't vote."),
+            has_leader: to.gauge("etcd_server_has_leader", "1 if this member has a leader, otherwise 0."),
+            is_leader: to.gauge("etcd_server_is_leader", "1 if this member is the leader, otherwise 0."),
+            is_learner: to.gauge("etcd_server_is_learner", "1 if this member is a learner, otherwise 0."),
             leader_changes: to.counter(
                 "etcd_server_leader_changes_seen_total",
-                "New leaders that this member saw.",
+                "Total number of leader changes seen.",
             ),
             leader: AtomicU64::new(0),
             committed: to.gauge(
@@ -218,38 +220,40 @@ impl Metrics {
             ),
             pending: to.gauge(
                 "etcd_server_proposals_pending",
-                "Writes that wait for an answer.",
+                "Current number of pending proposals.",
             ),
             failed: to.counter(
                 "etcd_server_proposals_failed_total",
-                "Writes that were not committed.",
+                "Total number of failed proposals.",
             ),
             store: OnceLock::new(),
             flushes: flushes.with_label_values::<&str>(&[]),
             stages: ["queued", "flushed", "committed", "applied"]
                 .map(|stage| stages.with_label_values(&[stage])),
             elections,
-            is_healing: to.gauge("little_raft_is_healing", "1 while this member gets its lost data again."),
+            is_healing: to.gauge("little_raft_is_repairing", "1 while this member is being repaired, otherwise 0."),
             last_repair: to.gauge(
                 "little_raft_last_repair_timestamp_seconds",
-                "When this member last found damage or an empty directory, as far as this process has seen.",
+                "Unix time at which this process last detected corruption or an empty data \
+                 directory.",
             ),
             registry: to.0,
         })
     }
 
-    /// Adds the store, which may hold `quota_bytes`.
+    /// Registers the store's metrics and its quota.
     ///
     /// # Panics
-    /// If there is one already.
+    ///
+    /// Panics if a store is already registered.
     pub fn add_store(&self, reader: Reader, quota_bytes: u64) {
         let to = Registrar(self.registry.clone());
         to.add(Ok(reader.commit_seconds()));
         let store = self.store.get_or_init(|| {
-            let quota = to.gauge("etcd_server_quota_backend_bytes", "Most bytes in use.");
+            let quota = to.gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes.");
             quota.set(signed(quota_bytes));
-            let size = to.gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes of the file.");
-            let size_in_use = to.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use.");
+            let size = to.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the store file in bytes.");
+            let size_in_use = to.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use in the store file.");
             StoreMetrics {
                 reader: Mutex::default(),
                 size,
@@ -259,21 +263,21 @@ impl Metrics {
         *store.reader() = Some(reader);
     }
 
-    /// Releases the store, so that it can be opened and added again.
+    /// Releases the store so that it can be reopened and registered again.
     pub fn remove_store(&self) {
         if let Some(reader) = self.store.get().and_then(|store| store.reader().take()) {
             let removed = self.registry.unregister(Box::new(reader.commit_seconds()));
-            removed.expect("it was registered with the store");
+            removed.expect("histogram should have been registered with the store");
         }
     }
 
-    /// Adds metrics that are read when somebody asks for the page.
+    /// Registers a collector that is evaluated at scrape time.
     pub(crate) fn add_collector(&self, collector: impl Collector + 'static) {
         let added = self.registry.register(Box::new(collector));
-        added.expect("no other has its names");
+        added.expect("metric names should be unique");
     }
 
-    /// Takes in what the replica tells.
+    /// Updates the metrics from a replica event.
     pub fn hear(&self, event: &Event) {
         match event {
             Event::Stage(stage, time) => {
@@ -302,7 +306,7 @@ impl Metrics {
             Event::Raft(RaftEvent::Campaigns(cause)) => {
                 let cause = match cause {
                     Campaign::Transfer(_) => "transfer",
-                    _ => "silence",
+                    _ => "timeout",
                 };
                 self.elections.with_label_values(&[cause]).inc();
             }
@@ -316,17 +320,17 @@ impl Metrics {
         Pending(&self.pending)
     }
 
-    /// Counts a proposal that has failed.
+    /// Counts a failed proposal.
     pub fn proposal_failed(&self) {
         self.failed.inc();
     }
 
-    /// Takes in how the archive is doing.
+    /// Updates the archive metrics.
     pub fn set_archive(&self, status: &little_raft_archive::Status) {
         self.archive.set(status);
     }
 
-    /// Returns the page for Prometheus.
+    /// Renders the metrics in the Prometheus text format.
     pub fn page(&self, status: &Status) -> String {
         self.has_leader.set(status.leader.is_some().into());
         self.is_leader.set((status.state == State::Leader).into());
@@ -340,11 +344,11 @@ impl Metrics {
             store.size_in_use.set(signed(reader.used_bytes()));
         }
         for member in status.members.iter().filter(|member| member.id != status.id) {
-            // From now on it is on the page, even if nothing happens.
+            // Create the peer's series so that they are exported before any traffic occurs.
             self.peers.get(member.id);
         }
         let page = TextEncoder::new().encode_to_string(&self.registry.gather());
-        page.expect("a text takes all")
+        page.expect("encoding to a string should not fail")
     }
 }
 
@@ -353,29 +357,29 @@ impl CallMetrics {
         let labels = ["grpc_type", "grpc_service", "grpc_method"];
         let with_code = [&labels[..], &["grpc_code"]].concat();
         let seconds = || {
-            let help = "Seconds from a call to its end.";
+            let help = "Latency of gRPC requests, in seconds.";
             let options = HistogramOpts::new("grpc_server_handling_seconds", help);
             to.add(HistogramVec::new(options, &labels))
         };
         Self {
             started: to.counters(
                 "grpc_server_started_total",
-                "Calls that have begun.",
+                "Total number of gRPC requests started.",
                 &labels,
             ),
             handled: to.counters(
                 "grpc_server_handled_total",
-                "Calls that have ended.",
+                "Total number of gRPC requests completed.",
                 &with_code,
             ),
             seconds: is_extensive.then(seconds),
             received: to.counter(
                 "etcd_network_client_grpc_received_bytes_total",
-                "Bytes from clients.",
+                "Total bytes received from gRPC clients.",
             ),
             sent: to.counter(
                 "etcd_network_client_grpc_sent_bytes_total",
-                "Bytes for clients.",
+                "Total bytes sent to gRPC clients.",
             ),
         }
     }
@@ -386,22 +390,22 @@ impl PeerMetrics {
         Self {
             sent: to.counters(
                 "etcd_network_peer_sent_bytes_total",
-                "Bytes for another member.",
+                "Total bytes sent to each peer.",
                 &["To"],
             ),
             received: to.counters(
                 "etcd_network_peer_received_bytes_total",
-                "Bytes from another member.",
+                "Total bytes received from each peer.",
                 &["From"],
             ),
             failures: to.counters(
                 "etcd_network_peer_sent_failures_total",
-                "Reports of lost messages.",
+                "Total number of send failures to each peer.",
                 &["To"],
             ),
             round_trips: to.times(
                 "etcd_network_peer_round_trip_time_seconds",
-                "Seconds until a follower answers.",
+                "Round-trip time to each follower, in seconds.",
                 &["To"],
                 0.000_1,
                 16,
@@ -429,7 +433,7 @@ impl PeerMetrics {
     }
 }
 
-/// Returns whether this replica is a learner, as far as it knows.
+/// Returns whether this member is a learner according to its own membership view.
 pub fn is_learner(status: &Status) -> bool {
     let own = status.members.iter().find(|member| member.id == status.id);
     own.is_some_and(|own| own.role == Some(Role::Learner))

@@ -1,4 +1,5 @@
-//! The replica under the API: it proposes commands, makes reads linearizable, and reports failures in etcd's words.
+//! The API's handle to the replica. It proposes commands, makes reads linearizable, and converts
+//! failures to etcd's gRPC errors.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,20 +32,20 @@ use crate::traces;
 use crate::views::Views;
 use crate::work::offload;
 
-/// Time that a vital command waits for the log to grow. The leader's store checks its disk every
-/// second, and gives the log some of the reserve.
+/// How long a command that frees space is retried while the log's disk is full. The leader's store
+/// checks the disk every second and releases part of its reserved space to the log.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time between two attempts to propose it.
+/// The interval between those retries.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);
-/// Time that a change of members waits for an earlier change, and for a leader.
+/// How long a membership change waits for a leader and for earlier changes to finish.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time until the same question is asked again, if the leader can't answer it yet.
+/// The retry interval for a leader query that the leader cannot answer yet.
 const ASK_INTERVAL: Duration = Duration::from_millis(50);
-/// Time after which it is not asked again.
+/// The total timeout for those retries.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The replica, as the API uses it.
+/// The API's handle to the replica.
 #[derive(Clone)]
 pub struct Node {
     cluster_id: u64,
@@ -56,7 +57,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a node that proposes commands of up to `request_bytes_max` bytes to `replica`, and counts and times them.
+    /// Creates a node that proposes commands of up to `request_bytes_max` bytes to `replica` and
+    /// records metrics for them.
     pub fn new(
         replica: Replica<Store>,
         request_bytes_max: usize,
@@ -73,31 +75,33 @@ impl Node {
         }
     }
 
-    /// Proposes a command, and returns the answer of the store that applied it.
+    /// Proposes a command and returns the store's response.
     ///
     /// # Errors
-    /// If the store refuses the command, or the replica fails, in etcd's words.
+    ///
+    /// Returns an etcd-compatible status if the store rejects the command or the proposal fails.
     pub async fn propose(&self, command: Kind) -> Result<Answer, Status> {
         self.propose_for(Caller::default(), command).await
     }
 
-    /// Does the same for a command that needs rights.
+    /// Proposes a command on behalf of `caller`, whose permissions are checked.
     ///
     /// # Errors
-    /// The same as those of [`propose`](Self::propose), and if the caller has no right to it.
+    ///
+    /// Fails like [`propose`](Self::propose), and also if the caller lacks permission.
     pub async fn propose_for(&self, caller: Caller, command: Kind) -> Result<Answer, Status> {
         let may_nest = matches!(command, Kind::Txn(_));
         let patience = match is_vital(&command) {
             true => ROOM_TIMEOUT,
             false => Duration::ZERO,
         };
-        // Nobody needs to be written into the log.
+        // An anonymous caller is omitted from the log entry.
         let caller = Some(caller).filter(|caller| !caller.user.is_empty());
         let command = encode_for(caller, command);
         if command.len() > self.request_bytes_max {
             return Err(refused(Refusal::TooLarge));
         }
-        // A command in the log that can't be decoded would stop every replica.
+        // A log entry that cannot be decoded would stop every member.
         if may_nest && Command::decode(command.clone()).is_err() {
             return Err(refused(Refusal::TooManyOps));
         }
@@ -124,10 +128,11 @@ impl Node {
         }
     }
 
-    /// Proposes a command that counts only in this term.
+    /// Proposes a command that takes effect only in `term`.
     ///
     /// # Errors
-    /// If it is not applied, or its outcome is unknown.
+    ///
+    /// Returns an error if the command was not applied or its outcome is unknown.
     pub fn propose_in_term(
         &self,
         term: u64,
@@ -138,10 +143,12 @@ impl Node {
         async { applied.await.map(drop) }
     }
 
-    /// Asks the leader for the times of leases, in the order of `ids`. It gives them their full time again if `keeps_alive` is set.
+    /// Queries the leader for the TTLs of the leases in `ids`, in order. If `keeps_alive` is set,
+    /// the leader also renews them.
     ///
     /// # Errors
-    /// If no leader answers in time, in etcd's words.
+    ///
+    /// Returns an etcd-compatible status if no leader responds in time.
     pub async fn lease_times(
         &self,
         ids: Vec<i64>,
@@ -164,7 +171,7 @@ impl Node {
         }
     }
 
-    /// Waits until this replica leads, and returns its term.
+    /// Waits until this replica is the leader and returns its term.
     pub async fn leads(&self) -> u64 {
         match self
             .replica
@@ -172,35 +179,40 @@ impl Node {
             .await
         {
             Ok(status) => status.term,
-            // It has stopped, and never leads again.
+            // The replica has stopped and will never become leader.
             Err(_) => std::future::pending().await,
         }
     }
 
-    /// Waits until this replica no longer leads in `term`.
+    /// Waits until this replica is no longer the leader of `term`.
     pub async fn leads_no_longer(&self, term: u64) {
         let is_over = move |status: &ReplicaStatus| (status.state, status.term) != (State::Leader, term);
         drop(self.replica.status_when(is_over).await);
     }
 
-    /// Returns the time that an entry would get now, in nanoseconds since 1970.
+    /// Returns the current cluster time in nanoseconds since the Unix epoch.
     pub fn time(&self) -> u64 {
         to_unix_nanos(self.replica.status().time)
     }
 
-    /// Waits until this replica has applied everything that any replica acknowledged before the call.
+    /// Waits until this replica has applied every write that any replica acknowledged before the
+    /// call.
     ///
     /// # Errors
-    /// If there is no leader, or this replica can't serve the read, in etcd's words.
+    ///
+    /// Returns an etcd-compatible status if there is no leader or this replica cannot serve the
+    /// read.
     pub async fn barrier(&self) -> Result<(), Status> {
         self.replica.read(|_| ()).await.map_err(not_read)
     }
 
-    /// Waits until this replica has applied everything that a leader has confirmed as committed since this replica started.
-    /// Until then, it may be behind what it has answered before it stopped (rule 16).
+    /// Waits until this replica has applied a commit index that a leader confirmed after this
+    /// replica started. Until then, its state may be older than the responses it sent before the
+    /// restart.
     ///
     /// # Errors
-    /// The same as those of [`barrier`](Self::barrier).
+    ///
+    /// Fails like [`barrier`](Self::barrier).
     pub async fn catch_up(&self) -> Result<(), Status> {
         if !self.has_caught_up() {
             self.barrier().await?;
@@ -209,25 +221,27 @@ impl Node {
         Ok(())
     }
 
-    /// Returns whether that was so at some time.
+    /// Returns whether [`catch_up`](Self::catch_up) has succeeded since startup.
     pub fn has_caught_up(&self) -> bool {
         self.has_caught_up.load(Ordering::Relaxed)
     }
 
-    /// Changes the members.
+    /// Changes the cluster membership.
     ///
     /// # Errors
-    /// If the change failed, or its outcome is unknown, in etcd's words.
+    ///
+    /// Returns an etcd-compatible status if the change failed or its outcome is unknown.
     pub async fn change_members(&self, change: MemberChange) -> Result<Membership, Status> {
         let change = change.within(CHANGE_TIMEOUT);
         let changed = self.replica.change_members(change).await;
         changed.map_err(not_changed)
     }
 
-    /// Changes the timeouts of the whole cluster.
+    /// Changes the cluster-wide timeouts.
     ///
     /// # Errors
-    /// As for [`change_members`](Self::change_members).
+    ///
+    /// Fails like [`change_members`](Self::change_members).
     pub async fn set_timing(&self, timing: Timing) -> Result<Membership, Status> {
         let changed = tokio::time::timeout(CHANGE_TIMEOUT, self.replica.set_timing(timing)).await;
         changed
@@ -235,11 +249,13 @@ impl Node {
             .map_err(not_changed)
     }
 
-    /// Transfers leadership to the voter `to`, and returns when this replica has seen it lead. It tries only once:
-    /// writes wait during the transfer, and the voter may be dead.
+    /// Transfers leadership to the voter `to` and waits until this replica observes the new leader.
+    /// It makes only one attempt, because writes are blocked during a transfer and the target may
+    /// be down.
     ///
     /// # Errors
-    /// If the transfer is refused, or takes too long.
+    ///
+    /// Returns an error if the transfer is rejected or times out.
     pub async fn move_leader(&self, to: ReplicaId) -> Result<(), Status> {
         match self.replica.transfer_leadership(Some(to)).await {
             Ok(_) => Ok(()),
@@ -252,19 +268,21 @@ impl Node {
         }
     }
 
-    /// Returns the cluster's id. It is the same on all replicas, and doesn't change with the members.
+    /// Returns the cluster ID, which is the same on all members and is not affected by membership
+    /// changes.
     pub fn cluster_id(&self) -> u64 {
         self.cluster_id
     }
 
-    /// Returns after a change of leadership or membership, or after `time`.
+    /// Waits for a leadership or membership change, for at most `time`.
     pub async fn changed_or(&self, time: Duration) {
         let seen = self.replica.status().revision;
         let changed = self.replica.status_when(move |status| status.revision > seen);
         drop(tokio::time::timeout(time, changed).await);
     }
 
-    /// Waits until a leader is known, or until none is. Waits for ever once the replica has stopped.
+    /// Waits until the presence of a leader matches `is_known`. Never completes once the replica
+    /// has stopped.
     pub async fn until_leader(&self, is_known: bool) {
         let known = self
             .replica
@@ -282,10 +300,10 @@ impl Node {
     /// Waits until the replica has stopped, and returns the reason.
     pub async fn ended(&self) -> StopReason {
         let never = self.replica.status_when(|_| false).await;
-        never.expect_err("only the end of the replica completes this wait")
+        never.expect_err("wait should end only when the replica stops")
     }
 
-    /// Returns a flag that is set once `stopping` is, or once a repair invalidates the store.
+    /// Returns a flag that is set when `stopping` is set or a repair invalidates the store.
     pub fn closing(&self, mut stopping: watch::Receiver<bool>) -> watch::Receiver<bool> {
         let (closing, receiver) = watch::channel(false);
         let replica = self.replica.clone();
@@ -311,13 +329,13 @@ impl Node {
         self.replica.is_repairing()
     }
 
-    /// Begins an orderly stop of the replica, without waiting for it.
+    /// Starts a graceful shutdown of the replica without waiting for it.
     pub fn begin_stop(&self) {
         drop(self.replica.stop());
     }
 }
 
-/// Returns whether a command stores no values, and can free space.
+/// Returns whether a command stores no values and may free space.
 fn is_vital(command: &Kind) -> bool {
     match command {
         Kind::DeleteRange(_) | Kind::Compact(_) => true,
@@ -328,7 +346,7 @@ fn is_vital(command: &Kind) -> bool {
 }
 
 /// Waits for a status that satisfies `condition`, which may also depend on
-/// [`Replica::is_repairing`]. It must hold for a replica that has stopped.
+/// [`Replica::is_repairing`]. The condition must be true for a stopped replica.
 pub async fn until<M: RawStateMachine>(
     replica: &Replica<M>,
     condition: impl Fn(&ReplicaStatus) -> bool,
@@ -338,7 +356,7 @@ pub async fn until<M: RawStateMachine>(
         if condition(&status) {
             return status;
         }
-        // A stop is a change, too, and the next iteration sees it.
+        // Stopping also changes the status, so the next iteration observes it.
         drop(
             replica
                 .status_when(move |current| current.revision > status.revision)
@@ -352,13 +370,13 @@ fn not_read(error: ReadError) -> Status {
         ReadError::Busy => too_many_requests(),
         ReadError::Stopped | ReadError::Repairing => stopped(),
         ReadError::MachineBusy => timed_out(),
-        // A read can always be repeated, so it needs no error for an unknown outcome.
+        // Reads are always safe to retry, so there is no separate error for an unknown outcome.
         _ => no_leader(),
     }
 }
 
-/// Returns the status for a failed proposal. Clients conclude from *no leader* that nothing was proposed, so an
-/// unknown outcome is reported as a timeout.
+/// Converts a proposal error to a gRPC status. Clients take "no leader" to mean that nothing was
+/// proposed, so an unknown outcome is reported as a timeout.
 pub fn not_proposed(error: ProposeError) -> Status {
     match error {
         ProposeError::NoLeader | ProposeError::Refused(_) => no_leader(),

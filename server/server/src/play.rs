@@ -1,4 +1,5 @@
-//! Tells what has happened to replicas, and why: from the records in their data directories, or from a simulated run.
+//! The `replay` command, which reconstructs what happened to replicas from their flight recordings
+//! or from a simulated run.
 
 mod details;
 mod group;
@@ -29,52 +30,56 @@ use crate::data_dir::log_dir;
 use names::Names;
 pub use recording::recording;
 
-/// Play what replicas have recorded of their last hours, and show in a browser what happened and why. They may run meanwhile.
+/// Replay the members' flight recordings of the last few hours and show them in a browser. The
+/// members can keep running.
 #[derive(Args, Clone, Debug)]
 pub struct PlayArgs {
-    /// The data directories of one or several replicas, as given to `serve`, or copies of them. Or one file that the simulator has
-    /// written with --record.
+    /// Data directories of one or more members (or copies of them), or a single file written by the
+    /// simulator with --record.
     #[arg(required = true, value_name = "DIR")]
     pub data_dirs: Vec<PathBuf>,
-    /// Print what happened, a line each.
+    /// Print the events as text, one per line.
     #[arg(long)]
     pub text: bool,
-    /// Print a test that ends the same processes and slows the same disks as before the last change of leader.
+    /// Print a test scenario that reproduces the crashes and slow disks before the last leader
+    /// change.
     #[arg(long, conflicts_with = "text")]
     pub test: bool,
 }
 
-/// The error that prevented it.
+/// An error from replaying a recording.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PlayError {
-    /// A record can't be played.
+    /// A recording cannot be replayed.
     #[error(transparent)]
     Record(#[from] record::PlayError),
-    /// The output can't be written.
-    #[error("can't print: {0}")]
+    /// The output cannot be written.
+    #[error("cannot write output: {0}")]
     Print(#[from] io::Error),
-    /// There is nothing to test.
+    /// The recordings contain no leader change to build a scenario from.
     #[error(
-        "these records have no new leader after the end of a process or a slow flush, and other faults can't be told from them"
+        "the recordings contain no leader change after a crash or a slow fsync, and other faults \
+         cannot be inferred from them"
     )]
     SameLeader,
-    /// No browser can reach the page.
-    #[error("can't show the page: {0}")]
+    /// The dashboard cannot be served.
+    #[error("cannot serve the dashboard: {0}")]
     Serve(io::Error),
 }
 
 impl PlayError {
-    /// Returns 1.
+    /// Returns the exit code, which is always 1.
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::FAILURE
     }
 }
 
-/// Shows all that has happened: on a page until this process is ended, or as text.
+/// Prints the recorded events, or serves them on the dashboard until the process is terminated.
 ///
 /// # Errors
-/// If one of the directories has no record that this program can play.
+///
+/// Returns an error if a directory has no recording that this version can replay.
 pub fn run(args: &PlayArgs) -> Result<(), PlayError> {
     let (records, names) = read(&args.data_dirs)?;
     let timeline = record::timeline_of(&records)?;
@@ -91,7 +96,7 @@ pub fn run(args: &PlayArgs) -> Result<(), PlayError> {
     serve(&recording).map_err(PlayError::Serve)
 }
 
-/// Returns the records to play, and the names of their members.
+/// Reads the recordings and the member names.
 fn read(paths: &[PathBuf]) -> Result<(Vec<Record>, Names), record::PlayError> {
     if let [file] = paths
         && file.is_file()
@@ -111,7 +116,7 @@ fn serve(recording: &Recording) -> io::Result<()> {
         let address = port.local_addr()?;
         writeln!(
             io::stdout(),
-            "Watch it in a browser until Ctrl-C:\n  http://{address}"
+            "Open this URL in a browser (Ctrl-C to quit):\n  http://{address}"
         )?;
         axum::serve(port, answers::only_from_here(page, address)).await
     })
@@ -126,7 +131,7 @@ fn print_timeline(timeline: &[TimedEvent], names: &Names) -> Result<(), PlayErro
 }
 
 fn print(timed: &TimedEvent, names: &Names, out: &mut impl Write) -> io::Result<()> {
-    // To the millisecond, as the clocks of machines differ by more.
+    // Truncate to milliseconds, because clock skew between hosts is larger than that.
     let time = i128::from(timed.time) / 1_000_000 * 1_000_000;
     let time = OffsetDateTime::from_unix_timestamp_nanos(time).map_err(io::Error::other)?;
     let time = time.format(&Rfc3339).map_err(io::Error::other)?;

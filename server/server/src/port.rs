@@ -1,4 +1,4 @@
-//! The ports for clients: they listen, accept clients, and bound what these may take.
+//! Client ports: listening, accepting connections, and limiting the resources that clients use.
 
 pub(crate) mod anonymous;
 pub(crate) mod connections;

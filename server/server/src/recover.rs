@@ -1,4 +1,4 @@
-//! Recovery of a cluster that has lost its majority for good: one survivor becomes the only member of a new cluster.
+//! Quorum-loss recovery: makes one surviving member the only member of a new cluster.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -16,46 +16,49 @@ use crate::backup::bump::{self, Bump};
 use crate::data_dir::{log_dir, store_file};
 use crate::store::{Store, StoreError};
 
-/// Recover a cluster from one survivor. Without --accept-data-loss, only print what would happen.
+/// Recover a cluster from one surviving member. Without --accept-data-loss, only print what would
+/// happen.
 #[derive(Args, Clone, Debug)]
 pub struct RecoverArgs {
-    /// Data directory of one stopped replica, as given to `serve`.
+    /// Data directory of a stopped member, as passed to `serve`.
     #[arg(long)]
     pub data_dir: PathBuf,
-    /// Recover the cluster: entries that only the lost members had are lost, and those members can't come back.
+    /// Perform the recovery. Entries stored only on the lost members are lost, and those members
+    /// cannot rejoin.
     #[arg(long)]
     pub accept_data_loss: bool,
-    /// The number by which revisions rise.
+    /// The revision bump.
     #[command(flatten)]
     pub bump: Bump,
-    /// The cluster's archive, if it has one. Revisions then rise above those of all its histories.
+    /// URL of the cluster's archive, if any. Revisions are then bumped above those of all archived
+    /// timelines.
     #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
     pub archive_url: Option<String>,
-    /// The key of that archive.
+    /// The archive's encryption key.
     #[command(flatten)]
     pub key: KeyArgs,
 }
 
-/// The error that prevented a recovery.
+/// An error from quorum-loss recovery.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
-    /// The replica can't be recovered.
+    /// The member cannot be recovered.
     #[error(transparent)]
     Group(#[from] little_raft_tools::RecoverError),
-    /// Its store can't be used.
+    /// The store cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The archive can't be used.
+    /// The archive cannot be used.
     #[error("{0}; nothing was changed, and `recover` also works without an archive")]
     Archive(#[from] ArchiveError),
-    /// The output can't be written.
-    #[error("can't print: {0}")]
+    /// The output cannot be written.
+    #[error("cannot write output: {0}")]
     Print(#[from] io::Error),
 }
 
 impl RecoverError {
-    /// Returns 3 for damaged data, else 1.
+    /// Returns the exit code: 3 for corrupt data and 1 otherwise.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Group(little_raft_tools::RecoverError::Damaged(_))
@@ -65,12 +68,14 @@ impl RecoverError {
     }
 }
 
-/// Prints what the replica has and what may be lost. With `accept_data_loss` it also recovers the cluster.
+/// Prints the member's state and what may be lost. If `accept_data_loss` is set, also recovers the
+/// cluster.
 ///
 /// # Errors
-/// If the cluster can't be recovered from this replica.
+///
+/// Returns an error if the cluster cannot be recovered from this member.
 pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
-    // The URL is printed below, so it must not contain a password.
+    // Validate the URL first: it is printed below and must not contain a password.
     if let Some(url) = &args.archive_url {
         args.key.open(url)?;
     }
@@ -91,10 +96,12 @@ pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
     Ok(())
 }
 
-/// Recovers the cluster. The store stays open, and so locked, until that is done.
+/// Recovers the cluster, keeping the store open and therefore locked until the recovery is
+/// complete.
 fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
     let file = store_file(&args.data_dir);
-    // `Store::open` would create a missing file. A replica without a store applies its log from the beginning.
+    // `Store::open` would create a missing file. A member without a store replays its log from the
+    // start.
     let store = file.exists().then(|| Store::open(&file)).transpose()?;
     let durable = store.as_ref().map(DurableStateMachine::durable);
     let at = durable.map_or(Position::default(), |(position, _)| position);
@@ -126,11 +133,11 @@ fn remembered(survivor: &Survivor, dir: &Path) -> String {
     let snapshot = survivor.snapshot.map(place);
     let snapshot = snapshot.unwrap_or_else(|| "none".into());
     let torn = match survivor.is_torn {
-        true => "; behind it an unfinished write, which was never acknowledged",
+        true => ", followed by a torn write that was never acknowledged",
         false => "",
     };
     let unfinished = match survivor.is_unfinished {
-        true => "  recovery:   begun, and cut short by a crash; the next start does the rest\n",
+        true => "  recovery:   interrupted by a crash; it completes on the next start\n",
         false => "",
     };
     let members = survivor.membership.members.iter();
@@ -138,8 +145,8 @@ fn remembered(survivor: &Survivor, dir: &Path) -> String {
     format!(
         "replica {replica} in {}, of cluster {cluster:x}\n\
         {unfinished}  \
-           log:        ends at {}{torn}; the newest term seen is {term}\n  \
-           committed:  up to index {committed} as far as it knows\n  \
+           log:        ends at {}{torn}; latest term is {term}\n  \
+           committed:  up to index {committed} or later\n  \
            snapshot:   {snapshot}\n  \
            members:    {}\n",
         dir.display(),
@@ -154,8 +161,8 @@ fn place(position: Position) -> String {
 
 fn member(member: &Member, survivor: &Survivor) -> String {
     let own = match (member.id == survivor.replica, member.witness) {
-        (true, _) => " (this one)",
-        (false, true) => " (a witness)",
+        (true, _) => " (this member)",
+        (false, true) => " (witness)",
         (false, false) => "",
     };
     format!("{} http://{}{own}", member.id, member.address)
@@ -166,11 +173,11 @@ fn consequences(survivor: &Survivor, args: &RecoverArgs) -> String {
     let unsure = match last.index - survivor.committed {
         0 => String::new(),
         1 => format!(
-            "- entry {} may never have been committed, and counts from then on\n",
+            "- entry {} may never have been committed, but will be applied\n",
             last.index
         ),
         _ => format!(
-            "- entries {} to {} may never have been committed, and count from then on\n",
+            "- entries {} to {} may never have been committed, but will be applied\n",
             survivor.committed + 1,
             last.index
         ),
@@ -178,18 +185,18 @@ fn consequences(survivor: &Survivor, args: &RecoverArgs) -> String {
     let flags = further_flags(args);
     format!(
         "little-raft recover --data-dir {dir}{flags} --accept-data-loss makes it the only member of a new cluster:\n\
-         - what the others have beyond {} is lost, also if it was acknowledged\n\
+         - entries on other members after {} are lost, even if they were acknowledged\n\
          {unsure}\
-         - revisions rise by {}, above all that the others may have shown; those of before count as compacted\n\
-         - the others can't come back: stop them for good, and move their data directories aside before you add them anew\n\
-         Of several survivors recover only one: that whose log ends in the highest term, and of those at the highest index.\n\
+         - revisions are bumped by {}, above any that other members may have served; earlier revisions are marked compacted\n\
+         - the other members cannot rejoin: stop them permanently, and move their data directories aside before adding them again\n\
+         If several members survived, recover only the one whose log ends with the highest term, and then the highest index.\n\
          Nothing was changed yet.\n",
         place(last),
         args.bump.bump_revision,
     )
 }
 
-/// Returns the flags that were given besides, so that the printed command can be copied.
+/// Returns the optional flags that were set, so that the printed command can be copied as is.
 fn further_flags(args: &RecoverArgs) -> String {
     let bump = Some(args.bump.bump_revision).filter(|amount| *amount != bump::BUMP);
     let key_file = args.key.archive_key_file.as_ref();
@@ -205,10 +212,10 @@ fn further_flags(args: &RecoverArgs) -> String {
 
 fn done(recovered: &Recovered, dir: &Path) -> String {
     format!(
-        "recovered: {} is the only member of cluster {:x} now, with all that its log holds\n\
-         Start it with the flags it had; an --initial-cluster of before is taken, and the recorded member counts:\n  \
+        "recovered: {} is the only member of cluster {:x} now, and has kept its entire log\n\
+         Start it with its previous flags; the recorded membership overrides --initial-cluster:\n  \
            little-raft serve --data-dir {} ...\n\
-         Then add members one by one, each with an empty data directory:\n  \
+         Then add members one at a time, each with an empty data directory:\n  \
            little-raft member add NAME --peer-urls=http://HOST:PORT\n",
         recovered.member.id,
         recovered.cluster,

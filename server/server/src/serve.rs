@@ -1,4 +1,4 @@
-//! A replica with its API, from start to stop.
+//! Server startup and shutdown.
 
 mod announce;
 mod archive;
@@ -52,15 +52,15 @@ use little_raft::raw::RawStateMachine;
 use little_raft::status::Status;
 use little_raft::{Builder, Replica};
 
-/// Time that requests under way get to finish when the server stops.
+/// The grace period for in-flight requests during shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time that a proposal or read may take, in addition to two election timeouts. etcd gives up after the same time.
+/// The timeout for a proposal or read, to which two election timeouts are added. This matches etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The size limit of the log that is retained for lagging members.
 const RETAINED_BYTES: u64 = 64 << 20;
 
-/// The clients of a port, and what they find there.
+/// A port's incoming connections and the services on it.
 type Port = (Clients, Content);
 
 /// The consumers of the replica's events. They outlive a repair, like the replica.
@@ -78,10 +78,11 @@ impl Monitoring {
     }
 }
 
-/// Serves until a signal asks to stop, or the replica can't continue.
+/// Runs the server until it receives a shutdown signal or the replica fails.
 ///
 /// # Errors
-/// If the server can't start, or fails later.
+///
+/// Returns an error if the server cannot start or fails while running.
 pub fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     let Some(path) = &args.config_file else {
         start_logging(args);
@@ -91,7 +92,7 @@ pub fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     start_logging(&args);
     let path = path.display();
     tracing::info!(
-        "the settings are those in {path}: other flags and environment variables don't count"
+        "loaded configuration from {path}; other flags and environment variables are ignored"
     );
     for warning in warnings {
         tracing::warn!("{path}: {warning}");
@@ -107,7 +108,7 @@ fn serve_with(args: &ServeArgs) -> Result<(), ServeError> {
     process::serve(args)
 }
 
-/// Returns the names of all environment variables. A name that isn't text is no setting.
+/// Returns the names of all environment variables, skipping those that are not valid UTF-8.
 fn variables() -> impl Iterator<Item = String> {
     std::env::vars_os().filter_map(|(name, _)| name.into_string().ok())
 }
@@ -116,10 +117,10 @@ fn start_logging(args: &ServeArgs) {
     let subscriber = tracing_subscriber::fmt()
         .with_max_level(args.log_level)
         .with_writer(io::stderr)
-        // If the log can't be written, the message about that can't be written either, and would panic.
+        // If writing a log line fails, reporting that failure would fail too, and panic.
         .log_internal_errors(false)
         .with_ansi(io::IsTerminal::is_terminal(&io::stderr()));
-    // This fails in tests that have set a subscriber already. That one serves as well.
+    // Fails only in tests that have already installed a subscriber, which is fine.
     drop(subscriber.try_init());
 }
 
@@ -127,8 +128,8 @@ fn log_settings(config: &Config) {
     if config.has_begun {
         let (id, dir) = (config.id, config.data_dir.display());
         tracing::info!(
-            "{dir} has the data of member {id}, and decides which cluster that belongs to: flags that begin with --initial \
-             count only for a new directory; to change the members or their peer URLs, use `little-raft member`"
+            "{dir} already contains the data of member {id}, so the --initial-* flags are \
+             ignored; use `little-raft member` to change the membership or peer URLs"
         );
     }
     let mut open = config
@@ -137,14 +138,15 @@ fn log_settings(config: &Config) {
         .filter(|address| !address.ip().is_loopback());
     if let (true, Some(open)) = (config.trusts_everybody, open.next()) {
         tracing::warn!(
-            "whoever reaches {open} can speak as a member, and destroy data: let only the members reach it, or give them \
-             certificates (--peer-cert-file)"
+            "peer port {open} is unauthenticated, so anyone who can reach it can impersonate a \
+             member and destroy data; restrict access to it, or configure certificates \
+             (--peer-cert-file)"
         );
     }
 }
 
-/// Opens the client ports. This comes first, because a port in use is the most common mistake and
-/// should leave no directory behind.
+/// Binds the client ports. This happens first, because a port conflict is the most common mistake
+/// and should not leave a data directory behind.
 async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
     let places = connections::places(config.message_bytes_max());
     let mut ports = Vec::new();
@@ -164,7 +166,8 @@ async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
     Ok(ports)
 }
 
-/// Checks that the peer ports are free. The replica opens them once it has its directory.
+/// Checks that the peer ports are available. The replica binds them after opening its data
+/// directory.
 fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
     for address in &config.peer_addresses {
         listen(*address).map_err(|source| ServeError::Listen {
@@ -176,16 +179,17 @@ fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
     Ok(())
 }
 
-/// Returns the result of the process, given the reason if the replica has stopped by itself.
+/// Converts the replica's stop reason, if any, to the result of the process.
 fn conclude(config: &Config, ended: Option<StopReason>) -> Result<(), ServeError> {
     tracing::info!("stopped");
     match ended {
         None => Ok(()),
-        // The operator asked for the removal, and a restart would change nothing. So this is no failure, as in etcd.
+        // As in etcd, this is not a failure: the operator requested the removal, and a restart
+        // would not help.
         Some(StopReason::Removed) => {
             tracing::warn!(
-                "this replica was removed from its cluster for good; if `member list` still has it, start it again; a new \
-                 member needs another --data-dir"
+                "this member was permanently removed from the cluster; if `member list` still \
+                 shows it, restart it; a new member needs a new --data-dir"
             );
             Ok(())
         }
@@ -196,7 +200,8 @@ fn conclude(config: &Config, ended: Option<StopReason>) -> Result<(), ServeError
     }
 }
 
-/// Serves one opened store, until a signal arrives or `failed` resolves. Returns the latter's result.
+/// Serves one opened store until a shutdown signal arrives or `failed` resolves. Returns the result
+/// of `failed`.
 async fn serve_api(
     config: &Config,
     api: Arc<Api>,
@@ -241,7 +246,7 @@ async fn serve_api(
         tokio::spawn(scrub::run(api.reader.clone(), interval));
     }
     let routers = Routers {
-        group: page::router(&api, config),
+        dashboard: page::router(&api, config),
         ..Arc::clone(&api).routers()
     };
     let ended = serve_all(config, routers, failed, ports, stopping.clone()).await;
@@ -262,7 +267,7 @@ async fn serve_api(
     ended
 }
 
-/// Serves as a witness.
+/// Runs the server as a witness.
 async fn witness(
     config: &Config,
     monitoring: &Monitoring,
@@ -272,7 +277,7 @@ async fn witness(
     check_peer_ports(config)?;
     data_dir::claim(&config.data_dir, true)?;
     let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
-    let replica = group(config, monitoring).start_witness()?;
+    let replica = replica_builder(config, monitoring).start_witness()?;
     announce::note_names(config);
     let members = config.initial_members.iter();
     let names = members.map(|member| (member.id, member.name.clone()));
@@ -287,7 +292,7 @@ async fn witness(
         let status = move || (witness.replica.status(), None);
         async move { views.run(status, stopping).await }
     });
-    tracing::info!(id = %config.id, "a witness: it votes, and has no data");
+    tracing::info!(id = %config.id, "running as a witness, which votes but stores no data");
     let ended = witness_ended(config, &witness.replica);
     let routers = Arc::clone(&witness).routers();
     let ended = serve_all(config, routers, ended, ports, stopping).await;
@@ -295,7 +300,7 @@ async fn witness(
     Ok(ended.or(stopped.err()))
 }
 
-/// Waits until a witness has stopped. After each repair it claims its directory again, which may
+/// Waits until a witness stops. After each repair, claims the data directory again, because it may
 /// have been deleted.
 async fn witness_ended<M: RawStateMachine>(
     config: &Config,
@@ -316,7 +321,7 @@ async fn witness_ended<M: RawStateMachine>(
     }
 }
 
-/// Creates the API for the store that the replica has currently opened.
+/// Creates the API for the currently open store.
 fn api(
     config: &Config,
     monitoring: &Monitoring,
@@ -374,11 +379,11 @@ fn request_timeout(config: &Config) -> Duration {
     REQUEST_TIMEOUT + 2 * config.election_timeout
 }
 
-fn group<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builder<M> {
+fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builder<M> {
     let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
     let initial_members = config.initial_members.iter();
     let witnesses = initial_members.clone().filter(|member| member.is_witness);
-    // A replica that has begun finds the other members in its log.
+    // An initialized replica reads the other members from its log.
     let members = initial_members.filter(|member| !config.has_begun || member.id == config.id);
     let members = members.map(|member| (member.id, &member.peer_address[..]));
     let mut builder = Replica::builder(config.id);
@@ -395,7 +400,7 @@ fn group<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builde
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true),
         _ => builder.members(members),
     };
-    // The server exits if no member responds, and leaves retries to its service manager.
+    // The server exits if no member responds, leaving retries to the service manager.
     builder = builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO);
     if let Some(partition) = &config.partition {
         builder = builder.partition(partition);
@@ -476,22 +481,23 @@ async fn serve_all(
         reason = broken => reason,
     };
     tracing::info!("stopping");
-    // After a failure the member may heal. systemd would end it if it had said that it stops.
+    // After a failure, the member may repair itself. systemd would kill it if it had already
+    // reported that it is stopping.
     if *stopping.borrow() {
         notify(NotifyState::Stopping);
     }
     stop_servers.cancel();
     let finished = async { while servers.join_next().await.is_some() {} };
     if tokio::time::timeout(STOP_TIMEOUT, finished).await.is_err() {
-        tracing::warn!("some requests were cut off");
+        tracing::warn!("some requests were aborted at shutdown");
     }
     failure
 }
 
-/// Tells systemd about this server, if that waits for it (`Type=notify`). A server without a leader is ready too: systemd
-/// would end it while it waits for the others.
+/// Notifies systemd if the service has `Type=notify`. The server reports readiness even without a
+/// leader, because systemd would otherwise kill it while it waits for the other members.
 pub(crate) fn notify(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
-        tracing::warn!(%error, "the service manager can't be reached at NOTIFY_SOCKET");
+        tracing::warn!(%error, "cannot reach the service manager at NOTIFY_SOCKET");
     }
 }

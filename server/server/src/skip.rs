@@ -1,4 +1,4 @@
-//! The command that skips an entry at which the members stop.
+//! The `skip` command, which skips a poison entry.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -9,27 +9,30 @@ use little_raft_tools::skip::skip_entry;
 
 use crate::data_dir::log_dir;
 
-/// Skip an entry at which the members stop at each start, and keep all others. Run it for each member that has stopped there.
+/// Skip a poison entry that crashes the members on every start. Run it for each member that stopped
+/// at the entry.
 #[derive(Args, Clone, Debug)]
 pub struct SkipArgs {
-    /// Data directory of the member, as given to `serve`.
+    /// Data directory of the member, as passed to `serve`.
     #[arg(long)]
     pub data_dir: PathBuf,
-    /// The entry as INDEX@TERM:CHECKSUM, from the message with which the member has stopped.
+    /// Entry to skip, as INDEX@TERM:CHECKSUM, taken from the member's error message.
     pub entry: EntryId,
 }
 
-/// Lets the member agree to the skip.
+/// Records this member's agreement to skip the entry.
 ///
 /// # Errors
-/// If the member has not stopped at this entry, or its directory can't be changed.
+///
+/// Returns an error if the member did not stop at this entry, or its data directory cannot be
+/// modified.
 pub fn run(args: &SkipArgs) -> io::Result<()> {
     let entry = args.entry;
     skip_entry(log_dir(&args.data_dir), entry).map_err(io::Error::other)?;
     writeln!(
         io::stdout(),
         "this member agrees to skip entry {entry}\n\
-         Do the same for the others that have stopped there, and start them. They go on once a majority has agreed."
+         Repeat this for the other members that stopped at it, then start them. The cluster resumes once a majority has agreed."
     )
 }
 

@@ -1,11 +1,11 @@
-//! Refusals and failures as gRPC statuses: etcd's clients match their codes and texts.
+//! Converts errors to gRPC statuses. etcd clients match on both the codes and the messages.
 
 use little_raft::error::{ChangeError, MembersError};
 use tonic::{Code, Status};
 
 use crate::store::{AuthRefusal, Refusal, ShrinkError};
 
-/// Returns the status for a refused request.
+/// Returns the status for a rejected request.
 pub fn refused(refusal: Refusal) -> Status {
     let code = match refusal {
         Refusal::EmptyKey
@@ -27,7 +27,7 @@ pub fn refused(refusal: Refusal) -> Status {
     Status::new(code, refusal.to_string())
 }
 
-/// Returns the status for a store whose file can't be made smaller.
+/// Returns the status for a failed defragmentation.
 pub fn not_shrunk(error: &ShrinkError) -> Status {
     let code = match error {
         ShrinkError::NoRoom => Code::ResourceExhausted,
@@ -36,12 +36,12 @@ pub fn not_shrunk(error: &ShrinkError) -> Status {
     Status::new(code, format!("etcdserver: {error}"))
 }
 
-/// Returns the status for a request that wasn't proposed, because no leader is known.
+/// Returns the status for a request that was not proposed because there is no known leader.
 pub fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
-/// Returns the status for a failed change of members.
+/// Returns the status for a failed membership change.
 pub fn not_changed(error: MembersError) -> Status {
     match error {
         MembersError::NoLeader => no_leader(),
@@ -71,7 +71,7 @@ fn change_refused(error: ChangeError) -> Status {
     }
 }
 
-/// Returns the status for a message of `bytes` bytes, which is above the limit. The words are those of Go's gRPC.
+/// Returns the status for a message that exceeds the size limit, worded as in gRPC-Go.
 pub fn message_too_large(bytes: usize, bytes_max: usize) -> Status {
     let text = format!("grpc: received message larger than max ({bytes} vs. {bytes_max})");
     Status::resource_exhausted(text)
@@ -89,49 +89,51 @@ macro_rules! statuses {
 statuses! {
     /// The outcome is unknown.
     timed_out: Unavailable "request timed out";
-    /// Nothing was done, because too many requests wait.
+    /// The request was rejected because too many requests are pending.
     too_many_requests: ResourceExhausted "too many requests";
-    /// A watch has to begin anew, because clients leave too many events unread. Clients do so by themselves.
-    too_much_unread: Unavailable "too many events wait for other clients to read them";
-    /// Nothing was done, because the leader's log can't grow.
-    log_full: ResourceExhausted "the leader can't write to its log: its disk is full, or it has too many open files";
+    /// The watch was closed because clients have too many unread events. Clients reconnect
+    /// automatically.
+    too_much_unread: Unavailable "too many unread watch events are buffered";
+    /// The request was rejected because the leader cannot append to its log.
+    log_full: ResourceExhausted "the leader cannot write to its log: its disk is full, or it has too many open files";
     /// This server is stopping.
     stopped: Unavailable "server stopped";
-    /// No member has this id.
+    /// No member has this ID.
     member_not_found: NotFound "member not found";
-    /// A member has this id already.
+    /// A member with this ID already exists.
     member_exists: FailedPrecondition "member ID already exist";
-    /// A member has this peer URL already.
+    /// A member with this peer URL already exists.
     peer_urls_exist: FailedPrecondition "Peer URLs already exists";
-    /// The argument is not one URL like `http://host:port`.
+    /// The argument is not a single URL of the form `http://host:port`.
     bad_member_urls: InvalidArgument "given member URLs are invalid";
-    /// The group has the most learners allowed.
+    /// The cluster has reached the learner limit.
     too_many_learners: FailedPrecondition "too many learner members in cluster";
-    /// Too few started members would be left.
+    /// The change would leave too few started members.
     not_enough_started: FailedPrecondition "re-configuration failed due to not enough started members";
-    /// Too few live members would be left.
+    /// The change would leave too few healthy members.
     unhealthy: Unavailable "unhealthy cluster";
-    /// The member votes already.
+    /// The member is already a voter.
     not_a_learner: FailedPrecondition "can only promote a learner member";
     /// The learner has not caught up.
     lags: FailedPrecondition "can only promote a learner member which is in sync with leader";
     /// This replica is not the leader.
     not_leader: FailedPrecondition "not leader";
-    /// The member doesn't vote, so it can't lead.
+    /// The transfer target is not a voter.
     bad_transferee: FailedPrecondition "bad leader transferee";
-    /// The member is a witness, which has no data to lead with.
-    witness_cant_lead: FailedPrecondition "bad leader transferee: a witness never leads";
-    /// The new witness has no name, and can't publish one itself.
-    unnamed_witness: InvalidArgument "a witness needs a name";
-    /// An alarm can't be raised by hand.
-    alarm_without_cause: FailedPrecondition "an alarm here comes with its cause, and goes with it";
-    /// The version to downgrade to isn't one.
+    /// The transfer target is a witness, which has no data.
+    witness_cant_lead: FailedPrecondition "bad leader transferee: a witness cannot become leader";
+    /// The new witness has no name and cannot publish one itself.
+    unnamed_witness: InvalidArgument "a witness requires a name";
+    /// Alarms cannot be raised manually.
+    alarm_without_cause: FailedPrecondition "alarms cannot be raised manually; they are set and cleared automatically";
+    /// The downgrade target is not a valid version.
     bad_downgrade_format: InvalidArgument "wrong downgrade target version format";
-    /// The version to downgrade to isn't the one before ours.
+    /// The downgrade target is not the previous minor version.
     bad_downgrade_version: InvalidArgument "invalid downgrade target version";
-    /// No etcd can read this store.
-    cant_downgrade: FailedPrecondition "no etcd reads this server's data: copy the keys, by `etcdctl make-mirror`";
-    /// The member that should lead didn't catch up in time.
+    /// etcd cannot read this server's store.
+    cant_downgrade: FailedPrecondition "etcd cannot read this server's data; export it with `little-raft snapshot save \
+         --format etcd`";
+    /// The transfer target did not catch up in time.
     transfer_took_too_long: Unavailable "request timed out, leader transfer took too long";
 }
 

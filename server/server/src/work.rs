@@ -1,5 +1,5 @@
-//! Work that may take long. It runs beside the threads that answer clients, on a bounded number of threads. It waits for its turn in a
-//! queue, and leaves that queue when its caller does.
+//! Runs expensive work on a bounded number of blocking threads, separate from the threads that
+//! serve clients. Work waits in a queue and is removed from it if its caller cancels.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -11,16 +11,18 @@ use tonic::Status;
 use crate::status::{refused, stopped, too_many_requests};
 use crate::store::Refusal;
 
-/// The most short reads at once. They mostly wait for the disk.
+/// The maximum number of concurrent short reads. They mostly wait for the disk.
 const SHORT_READS_MAX: usize = 64;
-/// The most bytes of large requests that wait to be decoded.
+/// The maximum total size of large requests waiting to be decoded.
 const LARGE_BYTES_MAX: usize = 128 << 20;
 
-/// The queues of a server, one for each kind of work. So a flood of one kind delays no other kind.
+/// The server's work queues. There is one per kind of work, so that a flood of one kind does not
+/// delay the others.
 pub struct Work {
-    /// The checks and hashes of passwords.
+    /// Password hashing and verification.
     pub passwords: Queue,
-    /// The commands that walk through many keys. All later commands wait while one is applied, so they go one by one.
+    /// Commands that scan many keys. They run one at a time, because each blocks all later commands
+    /// while it is applied.
     pub long_commands: Queue,
     long_reads: Queue,
     large_requests: Queue,
@@ -42,10 +44,11 @@ impl Default for Work {
 }
 
 impl Work {
-    /// Reads from the store. A short read never waits for long ones.
+    /// Runs a read on the store. A short read never waits for long ones.
     ///
     /// # Errors
-    /// Those of the read, in etcd's words.
+    ///
+    /// Returns the read's error as an etcd-compatible status.
     pub async fn read<T: Send + 'static>(
         &self,
         origin: Origin,
@@ -58,10 +61,11 @@ impl Work {
         }
     }
 
-    /// Decodes a request of `bytes` bytes that takes long to decode.
+    /// Runs `decode` for a large request of `bytes` bytes.
     ///
     /// # Errors
-    /// If too many such requests wait, or the server stops.
+    ///
+    /// Returns an error if too many large requests are queued or the server is shutting down.
     pub async fn decode<T: Send + 'static>(
         &self,
         origin: Origin,
@@ -75,19 +79,21 @@ impl Work {
     }
 }
 
-/// Runs a short read on another thread, so that a slow disk holds up no other requests.
+/// Runs a short read on a blocking thread, so that a slow disk does not stall other requests.
 ///
 /// # Errors
-/// Those of the read, in etcd's words.
+///
+/// Returns the read's error as an etcd-compatible status.
 pub async fn offload<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Status> {
     static TURNS: Semaphore = Semaphore::const_new(SHORT_READS_MAX);
-    let turn = TURNS.acquire().await.expect("nobody closes it");
+    let turn = TURNS.acquire().await.expect("semaphore should never be closed");
     on_thread(turn, read).await?.map_err(refused)
 }
 
-/// The thread keeps the turn, since it goes on if the caller leaves.
+/// Runs `work` on a blocking thread. The thread owns the permit, because it keeps running if the
+/// caller cancels.
 async fn on_thread<T: Send + 'static>(
     turn: impl Send + 'static,
     work: impl FnOnce() -> T + Send + 'static,
@@ -99,19 +105,19 @@ async fn on_thread<T: Send + 'static>(
     done.await.map_err(|_| stopped())
 }
 
-/// The client that asks for work. The default stands for the server itself.
+/// The client that requested the work. The default value represents the server itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Origin {
-    /// The client's address. A socket in the file system has none.
+    /// The client's IP address, or `None` for a Unix domain socket.
     pub address: Option<IpAddr>,
-    /// The number of its connection, from 1.
+    /// The connection's sequence number, starting at 1.
     pub connection: u64,
 }
 
-/// A fair queue: addresses take turns, and so do the connections of one address.
+/// A fair queue that alternates between addresses, and between the connections of each address.
 pub struct Queue {
     turns: Arc<Semaphore>,
-    /// The lines before the queue. Only the first caller of each line goes on.
+    /// Per-connection and per-address FIFO locks. Only the holder of each may compete for a permit.
     lines: Mutex<HashMap<Line, Weak<tokio::sync::Mutex<()>>>>,
 }
 
@@ -122,7 +128,7 @@ enum Line {
 }
 
 impl Queue {
-    /// Creates a queue that gives `turns` turns at once.
+    /// Creates a queue with `turns` concurrent permits.
     pub fn new(turns: usize) -> Self {
         Self {
             turns: Arc::new(Semaphore::new(turns)),
@@ -130,10 +136,11 @@ impl Queue {
         }
     }
 
-    /// Waits for a turn, and does the work on another thread.
+    /// Waits for a permit and runs `work` on a blocking thread.
     ///
     /// # Errors
-    /// If the server stops.
+    ///
+    /// Returns an error if the server is shutting down.
     pub async fn run<T: Send + 'static>(
         &self,
         origin: Origin,
@@ -142,12 +149,12 @@ impl Queue {
         on_thread(self.turn(origin).await, work).await
     }
 
-    /// Waits for a turn. The turn ends when it is dropped.
+    /// Waits for a permit, which is released on drop.
     pub async fn turn(&self, origin: Origin) -> OwnedSemaphorePermit {
         let _connection = self.first_of(Line::Connection(origin.connection)).await;
         let _address = self.first_of(Line::Address(origin.address)).await;
         let turn = Arc::clone(&self.turns).acquire_owned().await;
-        turn.expect("nobody closes it")
+        turn.expect("semaphore should never be closed")
     }
 
     fn first_of(&self, line: Line) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
@@ -176,7 +183,7 @@ mod tests {
         }
     }
 
-    /// Lets these clients queue in this order, and returns how many of them get a turn before the last one.
+    /// Enqueues these clients in order and returns how many are served before the last one.
     async fn before_the_last(origins: Vec<Origin>) -> usize {
         let (queue, order) = (Queue::new(1), Mutex::new(Vec::new()));
         let last = origins.len() - 1;
@@ -212,6 +219,6 @@ mod tests {
         let left = queue.run(origin(1, 2), move || begun.send(()));
         assert!(left.now_or_never().is_none());
         drop(turn);
-        has_begun.recv().expect_err("the work was dropped");
+        has_begun.recv().expect_err("work should have been dropped");
     }
 }

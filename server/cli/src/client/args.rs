@@ -1,4 +1,4 @@
-//! Arguments, named like etcdctl's, and the requests made from them.
+//! Command-line arguments, compatible with etcdctl's, and their conversion to requests.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read};
@@ -24,40 +24,44 @@ use super::watch_calls::WatchArgs;
 use super::{ClientError, DeleteRangeRequest, PutRequest, RangeRequest};
 use crate::times::seconds;
 
-/// The options for reaching a server and for printing.
+/// Global options for the connection and the output format.
 #[derive(Args, Clone, Debug)]
 pub struct Connection {
-    /// Servers to ask, separated by commas; the first that answers is used.
+    /// Comma-separated list of endpoints; the first one that responds is used.
     #[arg(
         long,
         env = "ETCDCTL_ENDPOINTS",
         global = true,
         default_value = "127.0.0.1:2379",
-        value_delimiter = ','
+        value_delimiter = ',',
+        help_heading = "Connection options"
     )]
     pub endpoints: Vec<String>,
-    /// The options for TLS.
+    /// The TLS options.
     #[command(flatten)]
     pub tls: TlsArgs,
-    /// The options for servers that ask who the user is.
+    /// The authentication options.
     #[command(flatten)]
     pub credentials: Credentials,
     /// Output format.
     #[arg(long, short, global = true, value_enum, default_value = "simple")]
+    #[arg(help_heading = "Output options")]
     pub write_out: OutputFormat,
-    /// Print keys and values in hexadecimal, like \x6b\x65\x79; no effect on JSON.
-    #[arg(long, global = true)]
+    /// Print keys and values in hexadecimal, like \x6b\x65\x79 (does not affect JSON).
+    #[arg(long, global = true, help_heading = "Output options")]
     pub hex: bool,
-    /// Seconds to wait for a connection.
+    /// Timeout for establishing a connection.
     #[arg(long, global = true, default_value = "2s", value_parser = seconds)]
+    #[arg(help_heading = "Connection options")]
     pub dial_timeout: Duration,
-    /// Seconds to wait for an answer.
+    /// Timeout for each request.
     #[arg(long, global = true, default_value = "5s", value_parser = seconds)]
+    #[arg(help_heading = "Connection options")]
     pub command_timeout: Duration,
 }
 
 impl Connection {
-    /// Returns the options for these servers, which ask for nothing.
+    /// Returns the default options for `endpoints`, without certificates or credentials.
     pub fn to(endpoints: Vec<String>) -> Self {
         Self {
             endpoints,
@@ -86,40 +90,40 @@ impl Connection {
 pub enum OutputFormat {
     /// The default format of etcdctl.
     Simple,
-    /// One JSON object; keys and values in base64.
+    /// One JSON object, with base64-encoded keys and values.
     Json,
-    /// A table; only for status and members.
+    /// A table (only for member and endpoint commands).
     Table,
 }
 
-/// The commands that talk to a server.
+/// The commands that send requests to a running server.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClientCommand {
-    /// Put a value; read it from standard input if it isn't given.
+    /// Set the value of a key. If the value is omitted, it is read from standard input.
     Put(PutArgs),
     /// Get a key or a range of keys.
     Get(GetArgs),
     /// Delete a key or a range of keys.
     Del(DelArgs),
-    /// Run a transaction from standard input: compares, a blank line, operations if they hold, a blank line,
-    /// operations if not, a blank line.
+    /// Run a transaction read from standard input: comparisons, success requests and failure
+    /// requests, each followed by a blank line.
     Txn(TxnArgs),
-    /// Print each change of a key or a range of keys, until you stop it.
+    /// Watch a key or a range of keys, and print each change until interrupted.
     Watch(WatchArgs),
-    /// Create, list, keep alive and end leases.
+    /// Grant, list, renew and revoke leases.
     #[command(subcommand)]
     Lease(LeaseCommand),
-    /// Hold a lock while a command runs, or until you stop this.
+    /// Acquire a lock and hold it while a command runs, or until interrupted.
     Lock(LockArgs),
-    /// Take part in an election, and lead until you stop this.
+    /// Campaign in an election and remain the leader until interrupted.
     Elect(ElectArgs),
-    /// Create, change, list and delete users.
+    /// Manage users.
     #[command(subcommand)]
     User(UserCommand),
-    /// Create, change, list and delete roles, which say what users may do.
+    /// Manage roles and their permissions.
     #[command(subcommand)]
     Role(RoleCommand),
-    /// Let only known users in, or everybody.
+    /// Enable or disable authentication.
     #[command(subcommand)]
     Auth(AuthCommand),
     /// Print the status of each endpoint.
@@ -127,26 +131,26 @@ pub enum ClientCommand {
     /// Print the health, status or checksum of each endpoint.
     #[command(subcommand)]
     Endpoint(EndpointCommand),
-    /// Print or end the alarms of the endpoints.
+    /// List or disarm alarms.
     #[command(subcommand)]
     Alarm(AlarmCommand),
-    /// Check how fast the servers are.
+    /// Check the performance of the cluster.
     #[command(subcommand)]
     Check(CheckCommand),
-    /// Forget the history before a revision.
+    /// Discard the key history before a revision.
     #[command(visible_alias = "compact")]
     Compaction(CompactionArgs),
-    /// Make the endpoints' files as small as their data allows. Reads and writes go on meanwhile.
+    /// Release unused disk space on each endpoint, without blocking reads or writes.
     Defrag,
     /// List the members of the cluster, like `member list`.
     Members,
-    /// Change the members of the cluster.
+    /// Manage cluster membership.
     #[command(subcommand)]
     Member(MemberCommand),
     /// Transfer leadership to another voter; the leader must be among the endpoints.
     MoveLeader(IdArgs),
-    /// Print or change the timeouts of the whole cluster.
-    // The help lists it behind the program's other commands.
+    /// Print or change the cluster-wide heartbeat interval and election timeout.
+    // Listed last in `--help`.
     #[command(subcommand, display_order = 100)]
     Timing(TimingCommand),
 }
@@ -173,7 +177,7 @@ pub struct PutArgs {
     /// Keep the current lease.
     #[arg(long)]
     ignore_lease: bool,
-    /// Lease to bind the key to, in hexadecimal.
+    /// ID of the lease to attach to the key, in hexadecimal.
     #[arg(long, default_value = "0")]
     lease: String,
 }
@@ -187,7 +191,8 @@ impl PutArgs {
                 let mut value = Vec::new();
                 if io::stdin().read_to_end(&mut value)? == 0 {
                     return Err(ClientError::Usage(format!(
-                        "put {}: no value is given, and standard input is empty; give '' to store an empty one",
+                        "put {}: no value was given and standard input is empty; pass '' to store \
+                         an empty value",
                         self.key.display()
                     )));
                 }
@@ -195,7 +200,7 @@ impl PutArgs {
             }
             None => {
                 return Err(ClientError::Usage(format!(
-                    "put {}: the value is missing",
+                    "put {}: missing value",
                     self.key.display()
                 )));
             }
@@ -225,23 +230,23 @@ pub struct GetArgs {
     /// Get all keys with this prefix.
     #[arg(long)]
     prefix: bool,
-    /// Get all keys from this one on.
+    /// Get all keys greater than or equal to this key.
     #[arg(long)]
     from_key: bool,
-    /// Revision to read at; 0 for the newest.
+    /// Revision to read at (0 for the latest).
     #[arg(long, default_value_t = 0)]
     rev: i64,
     #[arg(long, value_enum, ignore_case = true)]
     order: Option<Order>,
     #[arg(long, value_enum, ignore_case = true)]
     sort_by: Option<SortBy>,
-    /// Most keys to get; 0 for no limit.
+    /// Maximum number of keys to return (0 for no limit).
     #[arg(long, default_value_t = 0)]
     limit: i64,
-    /// l: linearizable; s: serializable, from this server's own state.
+    /// Consistency level: l (linearizable) or s (serializable, may be stale).
     #[arg(long, value_parser = ["l", "s"], default_value = "l")]
     consistency: String,
-    /// Print no values.
+    /// Print only keys.
     #[arg(long)]
     keys_only: bool,
     /// Print only the number of keys.
@@ -268,14 +273,14 @@ enum SortBy {
 }
 
 impl GetArgs {
-    /// Returns the request for these keys.
+    /// Builds the range request.
     ///
     /// # Errors
-    /// If the flags contradict each other.
+    /// Returns an error if the flags conflict.
     pub fn request(&self) -> Result<RangeRequest, ClientError> {
         if self.keys_only && self.count_only {
             return Err(ClientError::Usage(
-                "--keys-only and --count-only can't be used together".into(),
+                "--keys-only and --count-only cannot be used together".into(),
             ));
         }
         let (key, range_end) = range(
@@ -319,10 +324,10 @@ pub struct DelArgs {
     /// Delete all keys with this prefix.
     #[arg(long)]
     prefix: bool,
-    /// Delete all keys from this one on.
+    /// Delete all keys greater than or equal to this key.
     #[arg(long)]
     from_key: bool,
-    /// Also print what was deleted.
+    /// Also print the deleted keys and values.
     #[arg(long)]
     prev_kv: bool,
 }
@@ -350,11 +355,11 @@ pub(super) fn range(
     from_key: bool,
 ) -> Result<(Bytes, Bytes), ClientError> {
     if u8::from(end.is_some()) + u8::from(prefix) + u8::from(from_key) > 1 {
-        let text = "a range end, --prefix and --from-key exclude each other".to_owned();
+        let text = "a range end, --prefix and --from-key are mutually exclusive".to_owned();
         return Err(ClientError::Usage(text));
     }
     let all = Bytes::from_static(&[0]);
-    // At the start of a range, an empty key stands for the first possible key.
+    // An empty key at the start of a range means the smallest possible key.
     let first = if key.is_empty() && (prefix || from_key) {
         all.clone()
     } else {
@@ -369,7 +374,7 @@ pub(super) fn range(
     Ok((first, end))
 }
 
-/// Returns the first key behind all keys that begin with `prefix`.
+/// Returns the exclusive end of the range of keys that start with `prefix`.
 pub(super) fn prefix_end(prefix: &[u8]) -> Bytes {
     match prefix.iter().rposition(|byte| *byte < 0xff) {
         Some(last) => {

@@ -1,4 +1,4 @@
-//! The command `auth`.
+//! The `auth` command.
 
 use clap::Subcommand;
 use little_raft_api::etcdserverpb::auth_client::AuthClient;
@@ -10,14 +10,14 @@ use little_raft_api::etcdserverpb::{
 use super::calls::ask;
 use super::{ClientError, Endpoints, Kind, Printer};
 
-/// Whether clients must say who they are.
+/// The subcommands of `auth`.
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum AuthCommand {
-    /// Let only known users in. There must be a user `root`, who may do everything.
+    /// Enable authentication. The user `root`, which has all permissions, must exist.
     Enable,
-    /// Let everybody do everything.
+    /// Disable authentication.
     Disable,
-    /// Print whether only known users are accepted.
+    /// Print whether authentication is enabled.
     Status,
 }
 
@@ -44,7 +44,7 @@ pub async fn auth(
     }
 }
 
-/// Also gives the user `root` the role that it needs.
+/// Enables authentication, granting the `root` role to the `root` user if necessary.
 async fn enable(endpoints: &Endpoints) -> Result<(), ClientError> {
     let enable = async || {
         let request = AuthEnableRequest {};

@@ -1,4 +1,4 @@
-//! Receives backups.
+//! Downloads backups.
 
 use bytes::Bytes;
 use little_raft_api::etcdserverpb::SnapshotRequest;
@@ -8,10 +8,10 @@ use tonic::Response;
 use super::{ClientError, Connection, Endpoints, Kind, runtime};
 use crate::progress;
 
-/// Receives a backup from a running server, and gives each piece of it to `take`.
+/// Downloads a backup from a running server and passes each chunk to `take`.
 ///
 /// # Errors
-/// If no server sends a backup, and those of `take`.
+/// Returns an error if the download fails or `take` returns an error.
 pub fn receive_backup<E: From<ClientError>>(
     connection: &Connection,
     mut take: impl FnMut(Bytes) -> Result<(), E>,

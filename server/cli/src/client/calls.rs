@@ -1,4 +1,4 @@
-//! Sends requests and prints the answers.
+//! The `put`, `get`, `del`, `txn` and `status` commands.
 
 use little_raft_api::etcdserverpb::RangeResponse;
 use little_raft_api::etcdserverpb::kv_client::KvClient;
@@ -11,7 +11,7 @@ use super::{
     StatusRequest, TxnRequest,
 };
 
-/// Sends a request to one server after the other until one answers.
+/// Sends a request to each endpoint in turn until one responds.
 macro_rules! ask {
     ($endpoints:expr, $kind:expr, $client:ident.$method:ident($request:expr)) => {{
         let request = $request;
@@ -50,7 +50,7 @@ pub async fn get(
 ) -> Result<RangeResponse, ClientError> {
     let call = |channel| {
         let request = plain(&request);
-        // The default limit protects from unknown servers, but the user has chosen this one.
+        // The default size limit protects against untrusted servers, but the user chose this one.
         let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         async move { client.range(request).await.map(Response::into_inner) }
     };
@@ -95,7 +95,7 @@ pub async fn status(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), 
     all
 }
 
-/// Returns the answers, and an error if a server gave none.
+/// Returns the successful responses, and an error that lists the endpoints that failed.
 pub fn split<T>(
     answers: Vec<(String, Result<T, String>)>,
 ) -> (Vec<(String, T)>, Result<(), ClientError>) {

@@ -1,4 +1,4 @@
-//! `check perf`: whether the servers keep up with a load. Loads and limits are etcdctl's.
+//! The `check perf` command, which uses the same workloads and thresholds as etcdctl.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -19,34 +19,34 @@ use super::{ClientError, Endpoints, Printer, maintenance_calls};
 use crate::times::seconds;
 
 const VALUE_BYTES: usize = 1024;
-/// The part of the wanted writes that must be done.
+/// The fraction of the target write rate required to pass.
 const THROUGHPUT_MIN: f64 = 0.9;
 const SLOWEST_MAX: Duration = Duration::from_millis(500);
 const DEVIATION_MAX: Duration = Duration::from_millis(100);
 
-/// The checks.
+/// The subcommands of `check`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum CheckCommand {
-    /// Write for a while, and say whether the servers keep up.
+    /// Run a write workload and check its throughput and latency.
     Perf(PerfArgs),
 }
 
 /// The arguments of `check perf`.
 #[derive(Args, Clone, Debug)]
 pub struct PerfArgs {
-    /// Writes a second: s for 150, m for 1000, l for 8000, xl for 15000.
+    /// Workload size in writes/s: s (150), m (1000), l (8000) or xl (15000).
     #[arg(long, value_enum, default_value = "s")]
     load: Load,
-    /// Prefix of the keys to write. They are deleted afterwards.
+    /// Prefix for the test keys, which are deleted afterwards.
     #[arg(long, default_value = "/little-raft-check-perf/")]
     prefix: String,
-    /// Time to write.
+    /// Duration of the workload.
     #[arg(long, default_value = "60s", value_parser = seconds)]
     duration: Duration,
     /// Compact all older revisions afterwards.
     #[arg(long)]
     auto_compact: bool,
-    /// Also wait until everything compacted is gone from the files.
+    /// Defragment afterwards to release the compacted space.
     #[arg(long)]
     auto_defrag: bool,
 }
@@ -64,7 +64,7 @@ enum Load {
 }
 
 impl Load {
-    /// Returns the writes a second, and how many may be under way.
+    /// Returns the target rate in writes/s and the number of concurrent writers.
     fn limits(self) -> (u32, u32) {
         match self {
             Self::S => (150, 50),
@@ -92,10 +92,10 @@ pub async fn perf(
         count_only: true,
         ..RangeRequest::default()
     };
-    // All of them are deleted in the end.
+    // Every key with the prefix is deleted afterwards, so none may exist yet.
     if kv.range(found).await?.into_inner().count > 0 {
         let text = format!(
-            "--prefix: there are keys with {:?}; choose another",
+            "--prefix: keys with prefix {:?} already exist; choose another prefix",
             args.prefix
         );
         return Err(ClientError::Usage(text));
@@ -120,7 +120,8 @@ pub async fn perf(
     }
 }
 
-/// Writes at the stated rate, or as fast as the servers answer. Returns the time that each write took.
+/// Writes at the target rate, or as fast as the cluster allows, and returns the latency of each
+/// write.
 async fn write(kv: &KvClient<Connected>, args: &PerfArgs) -> Result<Vec<Duration>, Status> {
     let (rate, writers) = args.load.limits();
     let (begun, next) = (Instant::now(), Arc::new(AtomicU32::new(0)));
@@ -151,7 +152,7 @@ async fn write(kv: &KvClient<Connected>, args: &PerfArgs) -> Result<Vec<Duration
     Ok(taken?.concat())
 }
 
-/// Returns whether each measure is good, and what it is.
+/// Returns a pass/fail flag and a description for each measurement.
 fn judge(taken: &[Duration], rate: u32, duration: Duration) -> [(bool, String); 3] {
     let throughput = taken.len() as f64 / duration.as_secs_f64();
     let slowest = taken.iter().max().copied().unwrap_or_default();

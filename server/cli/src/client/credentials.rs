@@ -1,4 +1,4 @@
-//! Tells servers who the user is.
+//! Client authentication.
 
 use std::fmt;
 
@@ -13,46 +13,48 @@ use tonic::{Request, Status};
 
 use super::{ClientError, terminal};
 
-/// A connection whose requests say who the user is.
+/// A channel that attaches the auth token to each request.
 pub type Connected = InterceptedService<Channel, Token>;
 
-/// The options for servers that ask who the user is.
+/// The authentication options.
 #[derive(Args, Clone)]
 pub struct Credentials {
-    /// User, as NAME or NAME:PASSWORD; you are asked for a missing password.
+    /// User, as NAME or NAME:PASSWORD (prompts for the password if omitted).
     #[arg(long, env = "ETCDCTL_USER", hide_env_values = true, global = true)]
+    #[arg(help_heading = "Authentication options")]
     pub user: Option<String>,
-    /// Password of --user, which is only the name then.
+    /// Password for --user, whose whole value is then treated as the name.
     #[arg(long, env = "ETCDCTL_PASSWORD", hide_env_values = true, global = true)]
+    #[arg(help_heading = "Authentication options")]
     pub password: Option<String>,
-    /// A token of the user, for programs that have one. No password is needed then.
+    /// An existing auth token to use instead of a password.
     #[arg(skip)]
     pub token: Option<String>,
 }
 
-/// The proof of who the user is.
+/// The credential used to authenticate.
 #[derive(Clone, Debug)]
 pub enum Proof {
-    /// A server gives a token for it.
+    /// A user name and password, which the server exchanges for a token.
     Password(AuthenticateRequest),
-    /// Nothing needs to be asked.
+    /// An existing token.
     Token(Token),
 }
 
 impl fmt::Debug for Credentials {
-    /// Shows no password.
+    /// Omits all fields so that passwords are never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials").finish_non_exhaustive()
     }
 }
 
 impl Credentials {
-    /// Returns the proof of who the user is. Reads a missing password from standard input.
+    /// Returns the credential to use, prompting for the password if none was given.
     pub(super) fn proof(&self) -> Result<Option<Proof>, ClientError> {
         if let Some(token) = &self.token {
             let token = token
                 .parse()
-                .map_err(|_| ClientError::Usage("the token isn't text".into()))?;
+                .map_err(|_| ClientError::Usage("the auth token is not valid ASCII".into()))?;
             return Ok(Some(Proof::Token(Token(Some(token)))));
         }
         let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
@@ -71,7 +73,7 @@ impl Credentials {
     }
 }
 
-/// The token that a server has given for the password, if there was one.
+/// An interceptor that adds the auth token, if any, to each request.
 #[derive(Clone, Debug)]
 pub struct Token(Option<MetadataValue<Ascii>>);
 
@@ -84,7 +86,7 @@ impl Interceptor for Token {
     }
 }
 
-/// Shows a server the proof.
+/// Obtains a token if necessary, and returns a channel that sends it with each request.
 pub async fn sign_in(channel: Channel, proof: Option<&Proof>) -> Result<Connected, Status> {
     let token = match proof {
         Some(Proof::Password(request)) => Token(token(channel.clone(), request.clone()).await?),
@@ -101,10 +103,10 @@ async fn token(
     match AuthClient::new(channel).authenticate(proof).await {
         Ok(answer) => {
             let token = answer.into_inner().token.parse();
-            let unusable = |_| Status::internal("the server's token isn't text");
+            let unusable = |_| Status::internal("the server returned an auth token that is not valid ASCII");
             token.map(Some).map_err(unusable)
         }
-        // Everybody may do everything there.
+        // No token is needed while authentication is disabled.
         Err(status) if status.message() == "etcdserver: authentication is not enabled" => Ok(None),
         Err(status) => Err(status),
     }

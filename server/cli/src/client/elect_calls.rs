@@ -1,4 +1,4 @@
-//! The command `elect`.
+//! The `elect` command.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -17,7 +17,7 @@ use super::endpoints::{PAUSE, is_lost, until_answered};
 use super::session::{Session, Signals};
 use super::{ClientError, Endpoints, Kind, Printer, RangeRequest};
 
-/// Seconds after which others are elected if this client is lost.
+/// The session TTL in seconds. If this client fails, another candidate is elected after it expires.
 const TTL: i64 = 60;
 
 /// The arguments of `elect`.
@@ -25,10 +25,10 @@ const TTL: i64 = 60;
 pub struct ElectArgs {
     /// Name of the election.
     name: OsString,
-    /// Value that the others see while this client leads.
+    /// Value to publish while this client is the leader.
     #[arg(required_unless_present = "listen", conflicts_with = "listen")]
     value: Option<OsString>,
-    /// Only print who leads, and each change.
+    /// Observe the election without campaigning, and print each leader change.
     #[arg(long, short)]
     listen: bool,
 }
@@ -64,7 +64,7 @@ async fn lead(
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
     let patient = endpoints.patient();
-    // Whoever asks again with the same lease keeps its place.
+    // Retrying with the same lease keeps the client's position in the queue.
     let wait = async || {
         ask!(
             patient,
@@ -81,18 +81,19 @@ async fn lead(
     session.hold().await
 }
 
-/// Prints each leader, and each of its values. Goes on at another endpoint when a server is lost.
+/// Prints each new leader or leader value, failing over to another endpoint if the connection is
+/// lost.
 async fn observe(
     endpoints: &Endpoints,
     name: Bytes,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    // etcd answers only once there is a leader.
+    // etcd does not respond until the election has a leader.
     let patient = endpoints.patient();
     let call = |channel: Connected| {
         let mut request = Request::new(LeaderRequest { name: name.clone() });
-        // A member without a leader would tell of nothing. So another one is asked.
-        let yes = "true".parse().expect("it is text");
+        // A member without a leader would send no events, so have it reject the request instead.
+        let yes = "true".parse().expect("literal should be valid metadata");
         request.metadata_mut().insert("hasleader", yes);
         async move {
             let answers = ElectionClient::new(channel).observe(request).await;
@@ -104,7 +105,7 @@ async fn observe(
     loop {
         match leaders.message().await {
             Ok(Some(answer)) => {
-                // Another server begins with the leader that is known already.
+                // After a failover, the new stream starts with the leader that was already printed.
                 let news = answer.kv.filter(|kv| kv.mod_revision > shown);
                 let Some(kv) = news else { continue };
                 shown = kv.mod_revision;

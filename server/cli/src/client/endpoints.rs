@@ -1,4 +1,4 @@
-//! The servers to ask, and the rules for asking another one.
+//! Endpoint selection and failover.
 
 use std::error::Error;
 use std::future::Future;
@@ -13,34 +13,34 @@ use tonic::{Code, Request, Status};
 use super::credentials::{Connected, Proof, sign_in};
 use super::{ClientError, Connection, if_tls, tls};
 
-/// The text of a status for a write without an answer.
-pub const WRITE_UNANSWERED: &str = "no answer in time; it may or may not have been done";
+/// The status message for a write that timed out.
+pub const WRITE_UNANSWERED: &str = "request timed out; the outcome is unknown";
 
-/// The pause before all endpoints are tried again.
+/// The backoff before retrying all endpoints.
 pub const PAUSE: Duration = Duration::from_millis(500);
-/// The time after which a server is asked whether it is still there, while it owes an answer. etcd refuses more frequent questions.
+/// The interval between HTTP/2 pings while a request is pending. etcd rejects more frequent pings.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// The time that a server has to answer that.
+/// The timeout for a ping response.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The servers, in the order in which they are tried.
+/// The endpoints, in the order in which they are tried.
 #[derive(Clone)]
 pub struct Endpoints {
     endpoints: Vec<(String, Endpoint)>,
-    /// How to connect to those with https://, if there are any.
+    /// The TLS configuration, if any endpoint uses `https://`.
     tls: Option<Arc<ClientConfig>>,
-    /// The user's proof, for servers that ask for one.
+    /// The user's credential, if any.
     proof: Option<Proof>,
     dial_timeout: Duration,
     command_timeout: Duration,
 }
 
-/// Whether a request may be sent twice.
+/// The kind of request, which determines whether it is safe to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The request may always be repeated.
+    /// Always safe to retry.
     Read,
-    /// The request may be repeated only after an answer that says that nothing was done.
+    /// Safe to retry only after an error that guarantees that the write was not applied.
     Write,
 }
 
@@ -71,7 +71,7 @@ impl Endpoints {
         })
     }
 
-    /// Returns the same endpoints. Each has at most this time to accept a connection, and again to answer.
+    /// Returns a copy with the dial and command timeouts capped at `limit`.
     pub fn hurried(&self, limit: Duration) -> Self {
         Self {
             dial_timeout: self.dial_timeout.min(limit),
@@ -80,7 +80,7 @@ impl Endpoints {
         }
     }
 
-    /// Returns the same endpoints, which may take any time to answer.
+    /// Returns a copy without a command timeout.
     pub fn patient(&self) -> Self {
         Self {
             command_timeout: Duration::MAX,
@@ -88,7 +88,7 @@ impl Endpoints {
         }
     }
 
-    /// Asks one server after the other until one answers.
+    /// Tries each endpoint in turn and returns the first response.
     pub async fn first<T, F>(
         &self,
         kind: Kind,
@@ -117,7 +117,7 @@ impl Endpoints {
         })
     }
 
-    /// Connects to the first server that can be reached, for many requests.
+    /// Connects to the first reachable endpoint and returns a reusable channel.
     pub async fn connect_to_any(&self) -> Result<Connected, ClientError> {
         let mut failures = Vec::new();
         for (name, endpoint) in &self.endpoints {
@@ -129,7 +129,7 @@ impl Endpoints {
         Err(ClientError::Unreachable(failures.join("; ")))
     }
 
-    /// Calls a server that knows the user.
+    /// Authenticates on `channel`, then sends the request.
     async fn call<T, F>(&self, channel: Channel, call: impl Fn(Connected) -> F) -> Result<T, Status>
     where
         F: Future<Output = Result<T, Status>>,
@@ -145,7 +145,7 @@ impl Endpoints {
         }
     }
 
-    /// Returns only the endpoint with this name.
+    /// Returns a copy that contains only the endpoint called `name`.
     pub fn only(&self, name: &str) -> Self {
         let named = self.endpoints.iter().filter(|(candidate, _)| candidate == name);
         Self {
@@ -154,7 +154,7 @@ impl Endpoints {
         }
     }
 
-    /// Sends a read to each server.
+    /// Sends a read request to every endpoint.
     pub async fn each<T, F>(
         &self,
         call: impl Fn(Connected) -> F,
@@ -176,7 +176,7 @@ impl Endpoints {
         answers
     }
 
-    /// Waits for a server's answer, but no longer than the user's timeout.
+    /// Awaits `call`, subject to the command timeout.
     pub async fn timed<T>(
         &self,
         kind: Kind,
@@ -185,7 +185,7 @@ impl Endpoints {
         let answer = tokio::time::timeout(self.command_timeout, call).await;
         answer.unwrap_or_else(|_| {
             Err(Status::deadline_exceeded(match kind {
-                Kind::Read => "no answer in time",
+                Kind::Read => "request timed out",
                 Kind::Write => WRITE_UNANSWERED,
             }))
         })
@@ -208,17 +208,17 @@ fn may_ask_another(kind: Kind, status: &Status) -> bool {
     }
 }
 
-/// Checks whether a status is about the connection, and not the answer of a server.
+/// Returns `true` if `status` is a transport error rather than a response from the server.
 pub fn is_broken(status: &Status) -> bool {
     status.source().is_some()
 }
 
-/// Checks whether a status tells that the server is gone, or about to go.
+/// Returns `true` if the server is unreachable or unavailable.
 pub fn is_lost(status: &Status) -> bool {
     status.code() == Code::Unavailable || is_broken(status)
 }
 
-/// Repeats a call until a server answers it.
+/// Retries `call` until it succeeds or fails permanently.
 pub async fn until_answered<T>(
     mut call: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
@@ -233,7 +233,7 @@ pub async fn until_answered<T>(
 fn text_of(status: &Status) -> String {
     match is_broken(status) {
         true => format!(
-            "no client is served there: {}{}",
+            "the endpoint is not serving client requests: {}{}",
             innermost(status),
             if_tls(status)
         ),
@@ -241,7 +241,8 @@ fn text_of(status: &Status) -> String {
     }
 }
 
-/// Returns the text of the innermost error, and what to do if that is known. tonic's own text is only "transport error".
+/// Returns the message of the root cause, followed by a hint if there is one. tonic's own message
+/// is only "transport error".
 fn innermost(error: &dyn std::error::Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
@@ -252,7 +253,7 @@ fn innermost(error: &dyn std::error::Error) -> String {
     text + advice
 }
 
-/// Returns a request without metadata.
+/// Wraps a copy of `request` without metadata.
 pub fn plain<T: Clone>(request: &T) -> Request<T> {
     Request::new(request.clone())
 }

@@ -1,4 +1,5 @@
-//! Answers as JSON, in the form in which Go writes etcd's types: zeros are left out, bytes are in base64.
+//! JSON output that matches Go's encoding of etcd's types: zero values are omitted and bytes are
+//! base64-encoded.
 
 use std::time::Duration;
 
@@ -11,22 +12,22 @@ use prost::Message;
 use prost_reflect::{DynamicMessage, SerializeOptions};
 use serde_json::{Value, json};
 
-/// Converts an answer of etcd's API that has this name in the `.proto` files.
+/// Converts an etcd response to JSON. `name` is its message name in the `.proto` files.
 pub fn answer(name: &str, answer: &impl Message) -> Value {
     message(&format!("etcdserverpb.{name}"), answer)
 }
 
 fn message(name: &str, message: &impl Message) -> Value {
     let kind = SCHEMA.get_message_by_name(name);
-    let mut described = DynamicMessage::new(kind.expect("it is generated from there"));
+    let mut described = DynamicMessage::new(kind.expect("schema should contain the message"));
     let copied = described.transcode_from(message);
-    copied.expect("it is the same message");
+    copied.expect("message should match its descriptor");
     let options = SerializeOptions::new()
         .stringify_64_bit_integers(false)
         .use_enum_numbers(true)
         .use_proto_field_name(true);
     let written = described.serialize_with_options(serde_json::value::Serializer, &options);
-    written.expect("etcd's messages have only fields that JSON can hold")
+    written.expect("etcd messages should serialize to JSON")
 }
 
 pub fn header(header: &Option<ResponseHeader>) -> Value {
@@ -44,7 +45,8 @@ pub fn txn(of: &TxnResponse) -> Value {
     txn
 }
 
-/// Names the answers of a transaction's operations as Go's encoder does: by the generated names of a union and its members.
+/// Renames the responses in a transaction to match Go's encoder, which uses the generated names of
+/// the `oneof` and its variants.
 fn name_operations(txn: &mut Value) {
     let operations = txn.get_mut("responses").and_then(Value::as_array_mut);
     for operation in operations.into_iter().flatten() {
@@ -63,7 +65,7 @@ fn name_operations(txn: &mut Value) {
     }
 }
 
-/// Converts an answer to a watch. Go's client has a type of its own for it, which writes zeros, too.
+/// Converts a watch response. The Go client has its own type for this, which includes zero values.
 pub fn watch(answer: &WatchResponse) -> Value {
     let events = answer.events.iter();
     json!({
@@ -78,7 +80,7 @@ pub fn watch(answer: &WatchResponse) -> Value {
 
 pub fn status(answers: &[(String, StatusResponse)]) -> Value {
     let one = |(endpoint, status): &(String, StatusResponse)| {
-        // These came with etcd 3.6, and this client has never printed them.
+        // Omit the fields that were added in etcd 3.6, to keep the output stable.
         let status = StatusResponse {
             storage_version: String::new(),
             db_size_quota: 0,

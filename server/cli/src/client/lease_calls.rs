@@ -1,4 +1,4 @@
-//! The command `lease`.
+//! The `lease` command.
 
 use clap::Subcommand;
 use little_raft_api::etcdserverpb::lease_client::LeaseClient;
@@ -10,38 +10,38 @@ use super::calls::ask;
 use super::renewal::Renewal;
 use super::{ClientError, Endpoints, Kind, Printer};
 
-/// What to do with leases.
+/// The subcommands of `lease`.
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum LeaseCommand {
-    /// Create a lease, and print its ID.
+    /// Grant a lease and print its ID.
     Grant {
-        /// Seconds until the lease ends, unless it is kept alive.
+        /// Time to live, in seconds.
         ttl: i64,
     },
-    /// End a lease, and delete its keys.
+    /// Revoke a lease and delete its keys.
     Revoke {
-        /// ID in hexadecimal.
+        /// Lease ID, in hexadecimal.
         #[arg(value_parser = id)]
         id: i64,
     },
-    /// Print how long a lease lasts.
+    /// Print the remaining time to live of a lease.
     #[command(name = "timetolive")]
     TimeToLive {
-        /// ID in hexadecimal.
+        /// Lease ID, in hexadecimal.
         #[arg(value_parser = id)]
         id: i64,
-        /// Also print its keys.
+        /// Also print the attached keys.
         #[arg(long)]
         keys: bool,
     },
     /// List all leases.
     List,
-    /// Keep a lease alive until you stop this.
+    /// Keep a lease alive until interrupted.
     KeepAlive {
-        /// ID in hexadecimal.
+        /// Lease ID, in hexadecimal.
         #[arg(value_parser = id)]
         id: i64,
-        /// Only renew it once.
+        /// Renew the lease once and exit.
         #[arg(long)]
         once: bool,
     },
@@ -49,7 +49,7 @@ pub enum LeaseCommand {
 
 fn id(text: &str) -> Result<i64, String> {
     let id = i64::from_str_radix(text, 16);
-    id.map_err(|error| format!("{error}; an ID is hexadecimal, as `lease list` prints it"))
+    id.map_err(|error| format!("{error}; expected a hexadecimal ID, as printed by `lease list`"))
 }
 
 pub async fn lease(

@@ -1,4 +1,4 @@
-//! The command `lock`.
+//! The `lock` command.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -23,10 +23,11 @@ use super::{ClientError, Endpoints, Kind, Printer, RangeRequest};
 pub struct LockArgs {
     /// Name of the lock.
     name: OsString,
-    /// Command to run while the lock is held. It finds the key in ETCD_LOCK_KEY, and its revision in ETCD_LOCK_REV.
+    /// Command to run while holding the lock. The lock key and its revision are passed in
+    /// ETCD_LOCK_KEY and ETCD_LOCK_REV.
     #[arg(trailing_var_arg = true)]
     command: Vec<OsString>,
-    /// Seconds after which others get the lock if this client is lost.
+    /// Session TTL in seconds. If this client fails, the lock is released after this time.
     #[arg(long, default_value_t = 10)]
     ttl: i64,
 }
@@ -53,7 +54,7 @@ async fn hold(
         lease: session.lease,
     };
     let patient = endpoints.patient();
-    // Whoever asks again with the same lease keeps its place.
+    // Retrying with the same lease keeps the client's position in the queue.
     let wait = async || ask!(patient, Kind::Read, LockClient.lock(request.clone()));
     let lock = session.turn(until_answered(wait)).await?;
     if !args.command.is_empty() {
@@ -67,7 +68,7 @@ async fn hold(
     session.hold().await
 }
 
-/// Runs the user's command. It is told to end if the lock is lost.
+/// Runs the user's command, and sends it SIGTERM if the lock is lost.
 async fn run(
     session: &mut Session,
     command: &[OsString],
@@ -75,7 +76,8 @@ async fn run(
 ) -> Result<(), ClientError> {
     let mut child = start(command, lock)?;
     let id = Pid::from_child(&child);
-    // The command keeps its process ID until `child.wait()`, so a signal can't reach another process.
+    // `NOWAIT` keeps the process ID reserved until `child.wait()`, so a signal cannot reach an
+    // unrelated process.
     let ended = move || {
         waitid(
             WaitId::Pid(id),
@@ -89,11 +91,11 @@ async fn run(
                 ended.map_err(io::Error::other)?.map_err(io::Error::from)?;
                 break None;
             }
-            // The terminal sends this signal to the command, too.
+            // The terminal also sends SIGINT to the child.
             Err(Cut::Signal(signal)) if signal == SignalKind::interrupt() => {}
             Err(Cut::Signal(_)) => kill_process(id, Signal::TERM).map_err(io::Error::from)?,
             Err(Cut::Lost(error)) => {
-                eprintln!("little-raft: {error}; the command is told to end");
+                eprintln!("little-raft: {error}; terminating the command");
                 kill_process(id, Signal::TERM).map_err(io::Error::from)?;
                 break Some(error);
             }

@@ -1,4 +1,4 @@
-//! The care of single servers: their health, checksums, alarms and files.
+//! Maintenance commands: `endpoint`, `alarm`, `defrag` and `compaction`.
 
 use std::time::Instant;
 
@@ -15,31 +15,31 @@ use super::calls::{self, ask, split};
 use super::{ClientError, Endpoints, Kind, Printer, RangeRequest};
 use crate::progress;
 
-/// What to print of each server.
+/// The subcommands of `endpoint`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum EndpointCommand {
-    /// Print which endpoints can answer, and how fast.
+    /// Check the health of each endpoint and print its response time.
     Health,
     /// Print the status of each endpoint, like `status`.
     Status,
-    /// Print a checksum of each endpoint's keys. Those of the same revisions are the same.
+    /// Print a hash of each endpoint's key history. Hashes over the same revisions should match.
     Hashkv(HashArgs),
 }
 
 /// The arguments of `endpoint hashkv`.
 #[derive(Args, Clone, Debug)]
 pub struct HashArgs {
-    /// Last revision to count; 0 for the newest.
+    /// Last revision to include in the hash (0 for the latest).
     #[arg(long, default_value_t = 0)]
     rev: i64,
 }
 
-/// What to do with alarms.
+/// The subcommands of `alarm`.
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum AlarmCommand {
-    /// Print the alarms of all endpoints.
+    /// List the alarms of all endpoints.
     List,
-    /// End the alarms whose cause is gone, and print them.
+    /// Disarm and print the alarms whose cause has been resolved.
     Disarm,
 }
 
@@ -85,7 +85,7 @@ async fn hashes(
     all
 }
 
-/// Asks every server, since each has alarms of its own.
+/// Lists or disarms alarms on every endpoint, because alarms are local to each member.
 pub async fn alarm(
     endpoints: &Endpoints,
     command: AlarmCommand,
@@ -126,9 +126,9 @@ pub async fn defrag(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), 
 /// The arguments of `compaction`.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct CompactionArgs {
-    /// The first revision that can still be read.
+    /// Oldest revision to keep.
     revision: i64,
-    /// Wait until all before it is gone from the disks.
+    /// Wait until the older revisions have been removed from disk.
     #[arg(long)]
     physical: bool,
 }

@@ -1,4 +1,4 @@
-//! Arguments of the commands that change the group, named like etcdctl's.
+//! Arguments of the membership and timing commands. The membership commands match etcdctl's.
 
 use std::time::Duration;
 
@@ -15,20 +15,20 @@ use crate::times::seconds;
 /// The subcommands of `member`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MemberCommand {
-    /// Add a member, and print the settings to start it with. It votes once it has caught up.
+    /// Add a member and print its startup settings. It becomes a voter once it has caught up.
     Add(AddArgs),
-    /// Remove a member for good. Its process stops.
+    /// Remove a member permanently, which also stops its process.
     Remove(IdArgs),
     /// Change the peer URL of a member.
     Update(UpdateArgs),
-    /// Promote a learner that has caught up to a voter.
+    /// Promote an up-to-date learner to voter.
     Promote(IdArgs),
     /// List the members.
     List,
 }
 
 impl MemberCommand {
-    /// Returns the arguments as text, for an error message.
+    /// Formats the arguments for use in an error message.
     pub fn arguments(&self) -> String {
         match self {
             Self::Add(args) => format!("{} {}", args.name, args.peer_urls.join(",")),
@@ -42,9 +42,9 @@ impl MemberCommand {
 /// The subcommands of `timing`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum TimingCommand {
-    /// Print the timeouts.
+    /// Print the heartbeat interval and election timeout.
     Get,
-    /// Change the timeouts on all replicas, including those added later.
+    /// Change the heartbeat interval or election timeout for all current and future members.
     Set(TimingArgs),
 }
 
@@ -56,10 +56,10 @@ pub struct AddArgs {
     /// Peer URL of the new member, like http://10.0.0.4:2380.
     #[arg(long, value_delimiter = ',', required = true)]
     pub peer_urls: Vec<String>,
-    /// Add a learner, which never votes before it is promoted.
+    /// Add the member as a learner, which does not vote until it is promoted.
     #[arg(long)]
     pub learner: bool,
-    /// Add a witness, which votes but has no data.
+    /// Add the member as a witness, which votes but stores no data.
     #[arg(long, conflicts_with = "learner")]
     pub witness: bool,
 }
@@ -80,10 +80,10 @@ impl AddArgs {
     }
 }
 
-/// The argument that names a member.
+/// An argument that identifies a member.
 #[derive(Args, Clone, Debug)]
 pub struct IdArgs {
-    /// Member id in hexadecimal, as `member list` prints it.
+    /// Member ID in hexadecimal, as printed by `member list`.
     pub id: String,
 }
 
@@ -109,7 +109,7 @@ impl IdArgs {
 /// The arguments of `member update`.
 #[derive(Args, Clone, Debug)]
 pub struct UpdateArgs {
-    /// Member id in hexadecimal, as `member list` prints it.
+    /// Member ID in hexadecimal, as printed by `member list`.
     pub id: String,
     /// New peer URL of the member.
     #[arg(long, value_delimiter = ',', required = true)]
@@ -129,10 +129,10 @@ impl UpdateArgs {
 #[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = true)]
 pub struct TimingArgs {
-    /// Time between a leader's heartbeats, like 50ms.
+    /// Heartbeat interval, such as 50ms.
     #[arg(long, value_parser = positive)]
     heartbeat: Option<Duration>,
-    /// Time without a leader before an election, like 400ms; at least five heartbeats.
+    /// Election timeout, such as 400ms (at least five heartbeat intervals).
     #[arg(long, value_parser = positive)]
     election: Option<Duration>,
 }
@@ -152,12 +152,13 @@ impl TimingArgs {
 
 fn positive(text: &str) -> Result<Duration, String> {
     if text.ends_with(|c: char| c.is_ascii_digit()) {
-        // A number without a unit is ambiguous: `serve` takes milliseconds, other flags here take seconds.
-        return Err("write it with its unit, like 50ms".into());
+        // A bare number is ambiguous, because `serve` reads it as milliseconds and other client
+        // flags as seconds.
+        return Err("missing unit (for example, 50ms)".into());
     }
     let time = seconds(text)?;
     match time.is_zero() {
-        true => Err("it must be above zero".into()),
+        true => Err("must be greater than zero".into()),
         false => Ok(time),
     }
 }
@@ -165,7 +166,7 @@ fn positive(text: &str) -> Result<Duration, String> {
 fn id(text: &str) -> Result<u64, ClientError> {
     u64::from_str_radix(text, 16).map_err(|error| {
         ClientError::Usage(format!(
-            "bad member ID arg {text:?} ({error}), expecting ID in Hex as `member list` prints it"
+            "bad member ID arg {text:?} ({error}), expecting ID in Hex as printed by `member list`"
         ))
     })
 }

@@ -1,4 +1,4 @@
-//! Sends requests that change the group, and prints the answers.
+//! The `member`, `move-leader` and `timing` commands.
 
 use little_raft_api::etcdserverpb::cluster_client::ClusterClient;
 use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -96,7 +96,7 @@ pub async fn move_leader(
     printer.leader_moved(leader, to)
 }
 
-/// Returns the endpoint and id of the leader. Only the leader can transfer leadership.
+/// Returns the endpoint and ID of the leader. Only the leader can transfer leadership.
 async fn leader(endpoints: &Endpoints) -> Result<(String, u64), ClientError> {
     let call = |channel| async move {
         let mut client = MaintenanceClient::new(channel);
@@ -110,7 +110,7 @@ async fn leader(endpoints: &Endpoints) -> Result<(String, u64), ClientError> {
             Ok(answer) if answer.leader != 0 && own_id(&answer) == answer.leader => {
                 return Ok((endpoint, answer.leader));
             }
-            Ok(_) => failures.push(format!("{endpoint} follows")),
+            Ok(_) => failures.push(format!("{endpoint} is not the leader")),
             Err(reason) => failures.push(format!("{endpoint}: {reason}")),
         }
     }

@@ -1,4 +1,4 @@
-//! The commands that talk to a server. Arguments and output are etcdctl's.
+//! The client commands. Their arguments and output match etcdctl's.
 
 mod args;
 mod auth_calls;
@@ -53,56 +53,58 @@ pub use watch_calls::WatchArgs;
 use endpoints::{Endpoints, Kind};
 use print::Printer;
 
-/// The error of a failed command.
+/// An error returned by a client command.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// The arguments contradict each other, or can't be read.
+    /// The arguments are invalid or conflict with each other.
     #[error("{0}")]
     Usage(String),
-    /// No endpoint answered.
-    #[error("no endpoint answers: {0}; is the server running, and --endpoints right?")]
+    /// No endpoint responded.
+    #[error("no endpoint responded: {0}; check that the server is running and that --endpoints is \
+         correct")]
     Unreachable(String),
-    /// Some endpoints answered, but none can do it now.
-    #[error("no endpoint can do it: {0}")]
+    /// Some endpoints responded, but none can currently serve the request.
+    #[error("no endpoint can serve the request: {0}")]
     Unable(String),
-    /// Only the leader can do it, and it is not among the endpoints.
-    #[error("no leader endpoint given at --endpoints: {0}; `status` says who leads")]
+    /// The request must be sent to the leader, which is not among the endpoints.
+    #[error("no leader endpoint given at --endpoints: {0}; run `status` to find the leader")]
     NoLeaderGiven(String),
-    /// The server refused.
+    /// The server rejected the request.
     #[error("{}{}", .0.message(), if_tls(.0))]
     Refused(#[from] tonic::Status),
-    /// The server refused these arguments.
+    /// The server rejected a request with these arguments.
     #[error("{}: {arguments}{}", status.message(), what_is_right(status))]
     RefusedArguments {
-        /// The arguments.
+        /// The rejected arguments.
         arguments: String,
-        /// The answer of the server.
+        /// The status returned by the server.
         status: tonic::Status,
     },
-    /// `check` has found that the servers don't keep up.
-    #[error("the servers don't keep up with this load")]
+    /// The cluster failed `check perf`.
+    #[error("the cluster cannot sustain this load")]
     TooSlow,
-    /// The lease of a lock or an election has ended, or may have.
-    #[error("session expired: {0}; others may hold it now")]
+    /// The lease of a lock or election has expired, or may have expired.
+    #[error("session expired: {0}; another client may now hold the lock or leadership")]
     SessionExpired(String),
-    /// The user has stopped `lock` or `elect` while it waited.
-    #[error("stopped before its turn came")]
+    /// The user interrupted `lock` or `elect` while it was waiting.
+    #[error("interrupted while waiting for the lock or leadership")]
     Stopped,
-    /// The command that `lock` has run failed.
+    /// The command run by `lock` failed.
     #[error("the command failed: {0}")]
     Command(ExitStatus),
-    /// Standard input or output failed.
+    /// An I/O error occurred.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 impl ClientError {
-    /// Returns 2 for bad usage, that of a command that `lock` has run, else 1.
+    /// Returns the exit code: 2 for a usage error, the child's exit code for a command run by
+    /// `lock`, and 1 otherwise.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Usage(_) => ExitCode::from(2),
-            // etcdctl's code for a command that a signal has ended is 255, too.
+            // Like etcdctl, exit with 255 if the command was killed by a signal.
             Self::Command(status) => {
                 let code = status.code().and_then(|code| u8::try_from(code).ok());
                 ExitCode::from(code.unwrap_or(255))
@@ -111,7 +113,7 @@ impl ClientError {
         }
     }
 
-    /// Adds the arguments that the server has refused.
+    /// Attaches the arguments to an error returned by the server.
     fn about(self, arguments: String) -> Self {
         match self {
             Self::Refused(status) => Self::RefusedArguments { arguments, status },
@@ -119,7 +121,7 @@ impl ClientError {
         }
     }
 
-    /// Checks whether the same request may succeed later.
+    /// Returns `true` if the error is transient, so that a retry may succeed.
     fn may_pass(&self) -> bool {
         match self {
             Self::Unreachable(_) | Self::Unable(_) => true,
@@ -129,39 +131,40 @@ impl ClientError {
     }
 }
 
-/// Returns advice for a connection that the server has ended.
+/// Returns a hint about TLS if the connection failed, or else an empty string.
 fn if_tls(status: &tonic::Status) -> &'static str {
     match endpoints::is_broken(status) {
-        true => "; if the server speaks TLS, its endpoint must begin with https://",
+        true => "; if the server uses TLS, the endpoint must start with https://",
         false => "",
     }
 }
 
-const IN_DOUBT: &str = "; it may or may not have been done; `member list` tells";
+const IN_DOUBT: &str = "; the outcome is unknown; check with `member list`";
 
-/// Returns advice for one of etcd's errors, which say only what is wrong.
+/// Returns a hint to append to an etcd error message, or an empty string.
 fn what_is_right(status: &tonic::Status) -> &'static str {
     match status.message() {
         _ if endpoints::is_broken(status) => IN_DOUBT,
         "etcdserver: request timed out" => IN_DOUBT,
-        endpoints::WRITE_UNANSWERED => "; `member list` tells",
-        "etcdserver: requested lease not found" => "; `lease list` tells the IDs",
-        "etcdserver: user name not found" => "; `user list` tells the users",
-        "etcdserver: role name not found" => "; `role list` tells the roles",
-        "etcdserver: member not found" => "; `member list` tells the IDs",
+        endpoints::WRITE_UNANSWERED => "; check with `member list`",
+        "etcdserver: requested lease not found" => "; run `lease list` to see the IDs",
+        "etcdserver: user name not found" => "; run `user list` to see the users",
+        "etcdserver: role name not found" => "; run `role list` to see the roles",
+        "etcdserver: member not found" => "; run `member list` to see the IDs",
         "etcdserver: given member URLs are invalid" => {
-            "; one is wanted, like http://10.0.0.4:2380, or with https:// if the members speak TLS"
+            "; expected a single URL such as http://10.0.0.4:2380 (https:// if the members use \
+             TLS)"
         }
-        "etcdserver: can only promote a learner member" => "; `member list` tells who learns",
-        "etcdserver: bad leader transferee" => "; it must be the ID of a voter with data",
+        "etcdserver: can only promote a learner member" => "; run `member list` to see the learners",
+        "etcdserver: bad leader transferee" => "; the target must be a voter that is not a witness",
         _ => "",
     }
 }
 
-/// Runs one command.
+/// Runs a client command.
 ///
 /// # Errors
-/// If the command failed; the error says why.
+/// Returns an error if the command fails.
 pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), ClientError> {
     runtime()?.block_on(async {
         let endpoints = Endpoints::new(connection)?;
@@ -224,10 +227,10 @@ pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), Client
     })
 }
 
-/// Prints keys as `get` does.
+/// Prints a range response in the same way as `get`.
 ///
 /// # Errors
-/// If the output can't be written.
+/// Returns an error if the output cannot be written.
 pub fn print_range(
     connection: &Connection,
     args: &GetArgs,

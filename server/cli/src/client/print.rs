@@ -1,4 +1,4 @@
-//! Prints answers as text.
+//! Output formatting.
 
 mod leases;
 mod users;
@@ -22,7 +22,8 @@ pub use users::span;
 use super::watch_calls::event_type;
 use super::{ClientError, Connection, OutputFormat, json};
 
-/// Prints answers in one format. Keys and values are printed as raw bytes, or in hexadecimal.
+/// Prints responses in the selected output format. Keys and values are printed as raw bytes or in
+/// hexadecimal.
 pub struct Printer {
     format: OutputFormat,
     hex: bool,
@@ -31,10 +32,10 @@ pub struct Printer {
     out: io::StdoutLock<'static>,
 }
 
-/// Prints one row with titles, or `json`, in the format that was asked for.
+/// Prints a single row under `titles`, or `json`, depending on the selected output format.
 ///
 /// # Errors
-/// If standard output fails.
+/// Returns an error if writing to standard output fails.
 pub fn print_row(
     connection: &Connection,
     titles: &[&str],
@@ -124,7 +125,7 @@ impl Printer {
     pub fn health(&mut self, healthy: &[(String, Duration)]) -> Result<(), ClientError> {
         if let OutputFormat::Simple = self.format {
             for (endpoint, took) in healthy {
-                writeln!(self.out, "{endpoint} is healthy: it answered in {took:?}")?;
+                writeln!(self.out, "{endpoint} is healthy: responded in {took:?}")?;
             }
             return Ok(());
         }
@@ -167,7 +168,7 @@ impl Printer {
         Ok(writeln!(self.out, "{text}[{endpoint}]")?)
     }
 
-    /// Prints what `check` has found, and whether each is good.
+    /// Prints the results of `check`, each marked PASS or FAIL.
     pub fn verdicts(&mut self, verdicts: &[(bool, String)]) -> Result<(), ClientError> {
         for (is_good, text) in verdicts {
             writeln!(
@@ -209,7 +210,7 @@ impl Printer {
         })
     }
 
-    /// Prints the new member, and the settings to start it with, as etcdctl does.
+    /// Prints the new member and its startup settings, as etcdctl does.
     pub fn member_added(
         &mut self,
         name: &str,
@@ -258,7 +259,7 @@ impl Printer {
         let (heartbeat, election) = (of(answer.heartbeat_ns), of(answer.election_ns));
         let whose = match answer.agreed {
             true => "all replicas",
-            false => "this replica's flags; the cluster has agreed on none",
+            false => "from this replica's flags; no cluster-wide setting",
         };
         match self.format {
             OutputFormat::Simple => Ok(writeln!(
@@ -306,7 +307,7 @@ impl Printer {
         }
     }
 
-    /// Prints rows as etcdctl does. There is one column more if a member is a witness.
+    /// Prints rows as etcdctl does, with an extra column if any member is a witness.
     fn rows(
         &mut self,
         titles: &[&str],
@@ -334,12 +335,12 @@ impl Printer {
         }
     }
 
-    /// Prints a line in every format.
+    /// Prints a line of text, regardless of the output format.
     pub fn say(&mut self, text: &str) -> Result<(), ClientError> {
         Ok(writeln!(self.out, "{text}")?)
     }
 
-    /// Prints that something is done. There is nothing else in the answer.
+    /// Prints a confirmation for a response that contains only a header.
     pub fn done(
         &mut self,
         text: impl AsRef<[u8]>,
@@ -429,14 +430,14 @@ impl Printer {
     }
 }
 
-/// Returns bytes in hexadecimal, as etcdctl does.
+/// Formats bytes in hexadecimal, as etcdctl does.
 fn hexadecimal(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect()
 }
 
 fn no_table() -> Result<(), ClientError> {
     Err(ClientError::Usage(
-        "-w table is for members and endpoints; use simple or json".into(),
+        "-w table is only supported for members and endpoints; use simple or json".into(),
     ))
 }
 
@@ -456,7 +457,7 @@ fn status_row(endpoint: &str, answer: &StatusResponse) -> Vec<String> {
     ]
 }
 
-/// Returns a size as etcdctl does: in decimal units, with one decimal digit below ten.
+/// Formats a size as etcdctl does: in SI units, with one decimal place for values below ten.
 pub fn size(bytes: i64) -> String {
     let mut value = bytes as f64;
     let mut unit = 0;

@@ -1,4 +1,4 @@
-//! Keeps a lease alive, at another endpoint when its server is lost.
+//! Lease renewal with failover between endpoints.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use super::credentials::Connected;
 use super::endpoints::PAUSE;
 use super::{ClientError, Endpoints, Kind};
 
-/// The renewals of a lease, one for each third of its time.
+/// Renews a lease every third of its TTL.
 pub struct Renewal {
     endpoints: Endpoints,
     id: i64,
-    /// The server that has renewed it last.
+    /// The connection used for the last successful renewal.
     server: Option<Connected>,
     /// The time of the next renewal.
     due: Instant,
-    /// The time at which the lease ends without one, as far as is known.
+    /// The estimated time at which the lease expires unless it is renewed.
     ends: Instant,
 }
 
 impl Renewal {
-    /// Renews a lease at once.
+    /// Creates a renewal that is due immediately.
     pub fn new(endpoints: &Endpoints, id: i64) -> Self {
         let now = Instant::now();
         Self {
@@ -37,7 +37,7 @@ impl Renewal {
         }
     }
 
-    /// Renews a lease that was asked for at this time, and got this TTL in seconds.
+    /// Creates a renewal for a lease that was requested at `asked` and granted for `ttl` seconds.
     pub fn granted(endpoints: &Endpoints, id: i64, asked: Instant, ttl: i64) -> Self {
         let mut renewal = Self::new(endpoints, id);
         renewal.plan(asked, ttl);
@@ -48,14 +48,15 @@ impl Renewal {
         let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0));
         self.due = asked + ttl / 3;
         self.ends = asked + ttl;
-        // After a server that says nothing, there must be time for another one.
+        // Leave enough time to try another endpoint if one is unresponsive.
         self.endpoints = self.endpoints.hurried(ttl / 6);
     }
 
-    /// Waits for the next renewal, and returns its answer. The TTL in it is 0 once the lease has ended.
+    /// Waits until the next renewal is due, sends it and returns the response. A TTL of 0 means
+    /// that the lease no longer exists.
     ///
     /// # Errors
-    /// If no server has renewed the lease in its time.
+    /// Returns an error if no endpoint renews the lease before it expires.
     pub async fn next(&mut self) -> Result<LeaseKeepAliveResponse, ClientError> {
         sleep_until(self.due).await;
         loop {
@@ -80,7 +81,7 @@ impl Renewal {
             if let Ok(answer) = self.endpoints.timed(Kind::Read, renewed).await {
                 return Ok(answer);
             }
-            // Any endpoint may do it, and the last one says why not.
+            // Ignore the error and fall back to trying all endpoints.
         }
         let call =
             |server: Connected| async move { Ok((renew(server.clone(), id).await?, server)) };
@@ -94,5 +95,5 @@ async fn renew(server: Connected, id: i64) -> Result<LeaseKeepAliveResponse, Sta
     let request = tokio_stream::once(LeaseKeepAliveRequest { id });
     let answers = LeaseClient::new(server).lease_keep_alive(request).await?;
     let answer = answers.into_inner().message().await?;
-    answer.ok_or_else(|| Status::unavailable("the server has ended the call without an answer"))
+    answer.ok_or_else(|| Status::unavailable("the server closed the stream without a response"))
 }

@@ -1,4 +1,4 @@
-//! The command `role`.
+//! The `role` command.
 
 use std::ffi::OsString;
 
@@ -16,10 +16,10 @@ use super::calls::ask;
 use super::print::span;
 use super::{ClientError, Endpoints, Kind, Printer};
 
-/// What to do with roles.
+/// The subcommands of `role`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RoleCommand {
-    /// Create a role, which may do nothing yet.
+    /// Create a role with no permissions.
     Add {
         /// Name of the role.
         role: String,
@@ -29,42 +29,42 @@ pub enum RoleCommand {
         /// Name of the role.
         role: String,
     },
-    /// Print what a role may do.
+    /// Print the permissions of a role.
     Get {
         /// Name of the role.
         role: String,
     },
     /// List all roles.
     List,
-    /// Let a role read or write a key or a range of keys.
+    /// Grant a role permission to read or write a key or a range of keys.
     GrantPermission {
         /// Name of the role.
         role: String,
-        /// What the role may do.
+        /// Permission to grant.
         #[arg(value_enum, ignore_case = true)]
         permission: Right,
-        /// The keys.
+        /// The keys that the permission covers.
         #[command(flatten)]
         keys: Keys,
     },
-    /// Take back what a role may do with a key or a range of keys.
+    /// Revoke a role's permission on a key or a range of keys.
     RevokePermission {
         /// Name of the role.
         role: String,
-        /// The keys.
+        /// The keys that the permission covers.
         #[command(flatten)]
         keys: Keys,
     },
 }
 
-/// What a role may do with keys.
+/// A type of permission.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum Right {
-    /// Get and watch them.
+    /// Get and watch keys.
     Read,
-    /// Put and delete them.
+    /// Put and delete keys.
     Write,
-    /// Both.
+    /// Both read and write.
     #[value(name = "readwrite")]
     ReadWrite,
 }
@@ -72,14 +72,14 @@ pub enum Right {
 /// A key or a range of keys.
 #[derive(Args, Clone, Debug)]
 pub struct Keys {
-    /// Key, or the first of a range.
+    /// Key, or start of the range.
     key: OsString,
-    /// First key behind the range.
+    /// End of the range (exclusive).
     range_end: Option<OsString>,
-    /// All keys with this prefix.
+    /// Select all keys with this prefix.
     #[arg(long)]
     prefix: bool,
-    /// All keys from this one on.
+    /// Select all keys greater than or equal to this key.
     #[arg(long)]
     from_key: bool,
 }
@@ -88,7 +88,8 @@ impl Keys {
     fn range(&self) -> Result<(Bytes, Bytes), ClientError> {
         let end = self.range_end.as_deref();
         let (key, end) = range(&self.key, end, self.prefix, self.from_key)?;
-        // A right to an empty key would be a right to nothing. etcdctl takes the first possible key, too.
+        // A permission on the empty key would match nothing, so use the smallest possible key, as
+        // etcdctl does.
         let first = Bytes::from_static(&[0]);
         Ok((if key.is_empty() { first } else { key }, end))
     }

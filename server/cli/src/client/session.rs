@@ -1,4 +1,4 @@
-//! What `lock` and `elect` have in common: a lease that is kept alive, and signals that end them.
+//! The session used by `lock` and `elect`: a lease that is kept alive, and signal handling.
 
 use std::io;
 use std::pin::Pin;
@@ -13,14 +13,14 @@ use super::calls::ask;
 use super::renewal::Renewal;
 use super::{ClientError, Endpoints, Kind};
 
-/// SIGINT and SIGTERM.
+/// Handlers for SIGINT and SIGTERM.
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Signals {
-    /// Catches the signals from now on.
+    /// Installs the signal handlers.
     pub fn catch() -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -36,7 +36,7 @@ impl Signals {
     }
 }
 
-/// A lease that is kept alive while one of the functions here waits.
+/// A lease that is kept alive while one of this type's methods is being awaited.
 pub struct Session {
     endpoints: Endpoints,
     pub lease: i64,
@@ -44,7 +44,7 @@ pub struct Session {
     lost: Pin<Box<dyn Future<Output = String>>>,
 }
 
-/// Why a wait has ended early.
+/// The reason why a wait ended early.
 pub enum Cut {
     Signal(SignalKind),
     Lost(ClientError),
@@ -65,7 +65,7 @@ impl Session {
         })
     }
 
-    /// Waits for `wait`, but not after a signal or the end of the lease.
+    /// Awaits `wait`, returning early if a signal arrives or the lease is lost.
     pub async fn during<T>(&mut self, wait: impl Future<Output = T>) -> Result<T, Cut> {
         tokio::select! {
             done = wait => Ok(done),
@@ -74,7 +74,7 @@ impl Session {
         }
     }
 
-    /// Waits for this client's turn.
+    /// Waits until this client acquires the lock or wins the election.
     pub async fn turn<T>(
         &mut self,
         wait: impl Future<Output = Result<T, ClientError>>,
@@ -86,7 +86,7 @@ impl Session {
         }
     }
 
-    /// Waits until the user stops the program.
+    /// Keeps the lease alive until a signal arrives.
     pub async fn hold(&mut self) -> Result<(), ClientError> {
         match self.during(std::future::pending::<()>()).await {
             Ok(()) | Err(Cut::Signal(_)) => Ok(()),
@@ -94,7 +94,7 @@ impl Session {
         }
     }
 
-    /// Ends the lease, and so deletes its key.
+    /// Revokes the lease, which deletes its key.
     pub async fn end(self) -> Result<(), ClientError> {
         let request = LeaseRevokeRequest { id: self.lease };
         match ask!(
@@ -108,13 +108,13 @@ impl Session {
     }
 }
 
-/// Keeps a lease alive. Returns why that isn't possible any more.
+/// Renews the lease until that fails, and returns the reason.
 async fn lost(mut renewal: Renewal) -> String {
     loop {
         match renewal.next().await {
             Ok(answer) if answer.ttl > 0 => {}
-            Ok(_) => return "the lease has ended".into(),
-            Err(error) => return format!("the lease can't be renewed: {error}"),
+            Ok(_) => return "the lease expired or was revoked".into(),
+            Err(error) => return format!("cannot renew the lease: {error}"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads passwords from standard input. A terminal doesn't show them.
+//! Reads passwords from standard input with terminal echo disabled.
 
 use std::io;
 
@@ -6,14 +6,14 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 
 use super::ClientError;
 
-/// Asks for a password.
+/// Prompts for a password.
 pub fn password(question: &str) -> Result<String, ClientError> {
     let _hidden = Hidden::begin();
     eprint!("{question}");
     line()
 }
 
-/// Asks twice for the password that a user will have.
+/// Prompts for a new password and its confirmation.
 pub fn new_password(user: &str) -> Result<String, ClientError> {
     let first = password(&format!("Password of {user}: "))?;
     if first.is_empty() {
@@ -33,11 +33,11 @@ pub fn line() -> Result<String, ClientError> {
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// A terminal that shows only the end of each line. Dropping this restores it.
+/// A guard that disables terminal echo, except for newlines, until it is dropped.
 struct Hidden(Termios);
 
 impl Hidden {
-    /// Returns `None` if standard input is no terminal.
+    /// Disables echo, or returns `None` if standard input is not a terminal.
     fn begin() -> Option<Self> {
         let before = tcgetattr(io::stdin()).ok()?;
         let mut changed = before.clone();
@@ -50,7 +50,7 @@ impl Hidden {
 
 impl Drop for Hidden {
     fn drop(&mut self) {
-        // It worked the other way round, and nobody could do anything about a failure.
+        // Best effort: a failure cannot be handled here.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
     }
 }

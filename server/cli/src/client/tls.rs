@@ -1,4 +1,4 @@
-//! Connections under TLS. The flags are etcdctl's.
+//! TLS connections, configured with the same flags as in etcdctl.
 
 use std::future::poll_fn;
 use std::io;
@@ -31,22 +31,26 @@ use tower::service_fn;
 use super::ClientError;
 use crate::pem::{FileError, certificates, key};
 
-/// Time that a server has to refuse this client's certificate.
+/// How long to wait for the server to reject the client certificate.
 const JUDGEMENT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The options for reaching a server under TLS.
+/// The TLS options.
 #[derive(Args, Clone, Debug)]
 pub struct TlsArgs {
-    /// CA certificates that have signed those of the servers: a PEM file [default: those of this machine]
+    /// PEM file with the CA certificates used to verify servers [default: the system's CA
+    /// certificates]
     #[arg(long, env = "ETCDCTL_CACERT", global = true)]
+    #[arg(help_heading = "TLS options")]
     pub cacert: Option<PathBuf>,
-    /// Certificate to show to servers: a PEM file.
+    /// PEM file with the client certificate.
     #[arg(long, env = "ETCDCTL_CERT", global = true)]
+    #[arg(help_heading = "TLS options")]
     pub cert: Option<PathBuf>,
-    /// Key of --cert: a PEM file.
+    /// PEM file with the private key for --cert.
     #[arg(id = "cert_key", long = "key", env = "ETCDCTL_KEY", global = true)]
+    #[arg(help_heading = "TLS options")]
     pub key: Option<PathBuf>,
-    /// Trust any server. Only for tests: somebody else may answer.
+    /// Skip server certificate verification (insecure; for testing only).
     #[arg(
         long,
         env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY",
@@ -55,10 +59,11 @@ pub struct TlsArgs {
         default_missing_value = "true",
         num_args = 0..=1,
         require_equals = true,
-        action = ArgAction::Set
+        action = ArgAction::Set,
+        help_heading = "TLS options"
     )]
     pub insecure_skip_tls_verify: bool,
-    /// With `false`, endpoints without http:// are asked under TLS. --cacert and --cert have the same effect.
+    /// Set to `false` to use TLS for endpoints without a scheme, as --cacert and --cert also do.
     #[arg(
         long,
         env = "ETCDCTL_INSECURE_TRANSPORT",
@@ -67,13 +72,14 @@ pub struct TlsArgs {
         default_missing_value = "true",
         num_args = 0..=1,
         require_equals = true,
-        action = ArgAction::Set
+        action = ArgAction::Set,
+        help_heading = "TLS options"
     )]
     pub insecure_transport: bool,
 }
 
 impl TlsArgs {
-    /// Returns the scheme of an endpoint without one.
+    /// Returns the default scheme for endpoints that do not specify one.
     pub(super) fn scheme(&self) -> &'static str {
         let is_tls = !self.insecure_transport || self.cacert.is_some() || self.cert.is_some();
         if is_tls { "https" } else { "http" }
@@ -83,7 +89,7 @@ impl TlsArgs {
         let bad = |error: FileError| ClientError::Usage(error.to_string());
         let builder = ClientConfig::builder_with_provider(provider().into());
         let builder = builder.with_safe_default_protocol_versions();
-        let builder = builder.expect("there are ciphers for each version");
+        let builder = builder.expect("provider should support the default TLS versions");
         let builder = match self.verifier().map_err(bad)? {
             Some(verifier) => builder
                 .dangerous()
@@ -98,7 +104,7 @@ impl TlsArgs {
                 })?,
             (None, None) => builder.with_no_client_auth(),
             _ => {
-                let text = "--cert and --key belong together, and one of them is missing";
+                let text = "--cert and --key must be used together";
                 return Err(ClientError::Usage(text.into()));
             }
         };
@@ -106,7 +112,7 @@ impl TlsArgs {
         Ok(config)
     }
 
-    /// Returns the check of servers, or `None` if no authority is known.
+    /// Returns the server certificate verifier, or `None` if no CA certificates are available.
     fn verifier(&self) -> Result<Option<Arc<dyn ServerCertVerifier>>, FileError> {
         if self.insecure_skip_tls_verify {
             return Ok(Some(Arc::new(Anybody(provider()))));
@@ -122,7 +128,7 @@ impl TlsArgs {
     }
 }
 
-/// Connects to an endpoint with https://.
+/// Connects to an `https://` endpoint.
 pub(super) async fn connect(
     endpoint: &Endpoint,
     config: &Arc<ClientConfig>,
@@ -143,10 +149,13 @@ pub(super) async fn connect(
     endpoint.connect_with_connector(service_fn(connect)).await
 }
 
-/// Waits until the server has judged this client's certificate. Under TLS 1.3 it does so after the handshake, and its refusal
-/// would look like any lost connection. A server that accepts the client says something at once, too.
+/// Waits until the server accepts or rejects the client certificate.
+///
+/// In TLS 1.3, a rejection arrives after the client has completed the handshake, and would
+/// otherwise look like an ordinary connection loss. A server that accepts the certificate also
+/// sends data immediately.
 async fn judged(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
-    // If it says nothing, it has either accepted the client, or is too slow to be waited for.
+    // On timeout, assume that the certificate was accepted.
     let _ = timeout(JUDGEMENT_TIMEOUT, stream.get_ref().0.readable()).await;
     let looked = poll_fn(|context| {
         let read = Pin::new(&mut *stream).poll_read(context, &mut ReadBuf::new(&mut []));
@@ -158,16 +167,16 @@ async fn judged(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
     }
 }
 
-/// Returns what to do about a connection that failed with this text, if it is about TLS.
+/// Returns a hint for a known TLS error message, or an empty string.
 pub(super) fn advice(failure: &str) -> &'static str {
     let known = [
         (
             "UnknownIssuer",
-            "; name the CA that has signed the server's certificate with --cacert",
+            "; use --cacert to specify the CA that signed the server's certificate",
         ),
         (
             "not valid for name",
-            "; ask the server by a name that its certificate is for",
+            "; connect using a host name listed in the server's certificate",
         ),
         (
             "certificate expired",
@@ -175,22 +184,22 @@ pub(super) fn advice(failure: &str) -> &'static str {
         ),
         (
             "CertificateRequired",
-            "; the server wants a certificate: give --cert and --key",
+            "; the server requires a client certificate: use --cert and --key",
         ),
         (
             "received fatal alert",
-            "; the server's log says why it refuses the certificate in --cert",
+            "; see the server's log for why it rejected the certificate in --cert",
         ),
         (
             "InvalidContentType",
-            "; the server speaks no TLS: use http://",
+            "; the server does not use TLS: connect with http://",
         ),
     ];
     let advice = known.iter().find(|(text, _)| failure.contains(text));
     advice.map_or("", |(_, advice)| advice)
 }
 
-/// Accepts every certificate.
+/// A verifier that accepts any server certificate.
 #[derive(Debug)]
 struct Anybody(CryptoProvider);
 

@@ -1,4 +1,4 @@
-//! A transaction as text, in etcdctl's format:
+//! Parser for etcdctl's transaction format:
 //!
 //! ```text
 //! mod("key") > "0"
@@ -18,8 +18,8 @@ use little_raft_api::etcdserverpb::request_op::Request;
 use super::args::{DelArgs, GetArgs, PutArgs};
 use super::{ClientError, Compare, RequestOp, TxnRequest};
 
-const UNFINISHED: &str = "txn: it ends too early; there are three parts (compares, what to do if they hold, what to do if \
-                          not), and a blank line ends each";
+const UNFINISHED: &str = "txn: unexpected end of input; expected comparisons, success requests and failure \
+     requests, each followed by a blank line";
 
 #[derive(Parser)]
 #[command(no_binary_name = true)]
@@ -35,11 +35,12 @@ enum Operation {
     Del(DelArgs),
 }
 
-/// Parses three parts: compares, operations if they hold, operations if not. A blank line ends each part.
+/// Parses a transaction: comparisons, success requests and failure requests, each followed by a
+/// blank line.
 ///
 /// # Errors
-/// If a line can't be read, or the end is missing, since the text may have been cut. The error says which line and
-/// why.
+/// Returns an error if a line is invalid, or if a terminating blank line is missing, because the
+/// input may then be truncated.
 pub fn parse(text: &str) -> Result<TxnRequest, ClientError> {
     let mut lines = text.lines().map(str::trim);
     let mut part = || {
@@ -74,7 +75,7 @@ fn bad(line: &str, reason: &str) -> ClientError {
 }
 
 fn operation(line: &str) -> Result<RequestOp, ClientError> {
-    let words = words(line).ok_or_else(|| bad(line, "a quotation mark is missing"))?;
+    let words = words(line).ok_or_else(|| bad(line, "missing closing quote"))?;
     let parsed =
         Line::try_parse_from(words).map_err(|error| bad(line, &error.render().to_string()))?;
     let request = match parsed.operation {
@@ -87,7 +88,7 @@ fn operation(line: &str) -> Result<RequestOp, ClientError> {
     })
 }
 
-/// Splits a line at blanks outside of quotation marks.
+/// Splits a line at whitespace outside quotes.
 pub(super) fn words(line: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -110,7 +111,8 @@ pub(super) fn words(line: &str) -> Option<Vec<String>> {
     Some(words)
 }
 
-/// Parses a text in quotation marks, with Go's most common escapes. Returns it and the rest of the line.
+/// Parses a double-quoted string with Go's common escapes, and returns it with the rest of the
+/// line.
 fn quoted(text: &str) -> Option<(String, &str)> {
     let inner = text.strip_prefix('"')?;
     let mut out = String::new();
@@ -132,7 +134,7 @@ fn quoted(text: &str) -> Option<(String, &str)> {
 }
 
 fn compare(line: &str) -> Result<Compare, ClientError> {
-    let form = "write it like mod(\"key\") > \"0\"";
+    let form = "expected a comparison such as mod(\"key\") > \"0\"";
     let (target, rest) = line.split_once('(').ok_or_else(|| bad(line, form))?;
     let (key, rest) = quoted(rest.trim_start()).ok_or_else(|| bad(line, form))?;
     let rest = rest
@@ -148,7 +150,7 @@ fn compare(line: &str) -> Result<Compare, ClientError> {
         ">" => (CompareResult::Greater, rest),
         "<" => (CompareResult::Less, rest),
         "!" if rest.starts_with('=') => (CompareResult::NotEqual, &rest[1..]),
-        _ => return Err(bad(line, "the operators are =, !=, > and <")),
+        _ => return Err(bad(line, "expected one of the operators =, !=, > or <")),
     };
     let rest = rest.trim();
     let value = match quoted(rest) {
@@ -159,7 +161,7 @@ fn compare(line: &str) -> Result<Compare, ClientError> {
     let number = || {
         value
             .parse::<i64>()
-            .map_err(|_| bad(line, "a whole number belongs on the right"))
+            .map_err(|_| bad(line, "expected an integer on the right-hand side"))
     };
     let (target, union) = match target.trim() {
         "ver" | "version" => (CompareTarget::Version, TargetUnion::Version(number()?)),
@@ -170,7 +172,7 @@ fn compare(line: &str) -> Result<Compare, ClientError> {
         "m" | "mod" => (CompareTarget::Mod, TargetUnion::ModRevision(number()?)),
         "val" | "value" => (CompareTarget::Value, TargetUnion::Value(Bytes::from(value))),
         "lease" => (CompareTarget::Lease, TargetUnion::Lease(number()?)),
-        _ => return Err(bad(line, "compare version, create, mod, value or lease")),
+        _ => return Err(bad(line, "expected version, create, mod, value or lease")),
     };
     Ok(Compare {
         result: result.into(),

@@ -1,4 +1,4 @@
-//! The command `user`.
+//! The `user` command.
 
 use clap::{ArgAction, Args, Subcommand};
 use little_raft_api::authpb::UserAddOptions;
@@ -11,10 +11,10 @@ use little_raft_api::etcdserverpb::{
 use super::calls::ask;
 use super::{ClientError, Endpoints, Kind, Printer, terminal};
 
-/// What to do with users.
+/// The subcommands of `user`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum UserCommand {
-    /// Create a user. You are asked for the password, unless it is given.
+    /// Create a user. Prompts for the password if it is omitted.
     Add(AddArgs),
     /// Delete a user.
     Delete {
@@ -25,7 +25,7 @@ pub enum UserCommand {
     Get {
         /// Name of the user.
         name: String,
-        /// Also print what each role may do.
+        /// Also print the permissions of each role.
         #[arg(long)]
         detail: bool,
     },
@@ -35,18 +35,18 @@ pub enum UserCommand {
     Passwd {
         /// Name of the user.
         name: String,
-        /// Where the password comes from.
+        /// The source of the new password.
         #[command(flatten)]
         source: PasswordSource,
     },
-    /// Give a role to a user.
+    /// Grant a role to a user.
     GrantRole {
         /// Name of the user.
         name: String,
         /// Name of the role.
         role: String,
     },
-    /// Take a role from a user.
+    /// Revoke a role from a user.
     RevokeRole {
         /// Name of the user.
         name: String,
@@ -60,20 +60,21 @@ pub enum UserCommand {
 pub struct AddArgs {
     /// NAME or NAME:PASSWORD.
     name: String,
-    /// Password, if the name comes without it.
+    /// Password, if it is not included in the name.
     #[arg(long)]
     new_user_password: Option<String>,
-    /// The user has no password, and comes with a client certificate.
+    /// Create a user without a password, who authenticates with a client certificate.
     #[arg(long, conflicts_with = "new_user_password")]
     no_password: bool,
     #[command(flatten)]
     source: PasswordSource,
 }
 
-/// Where a new password comes from.
+/// The source of a new password.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct PasswordSource {
-    /// With `--interactive=false`, the password is a line of standard input, and there is no question.
+    /// Prompt for the password. With `--interactive=false`, read it from standard input without a
+    /// prompt.
     #[arg(
         long,
         default_value_t = true,

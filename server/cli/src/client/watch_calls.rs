@@ -1,4 +1,5 @@
-//! The command `watch`. It outlives its server: it goes on at another endpoint from the next revision.
+//! The `watch` command. If the connection is lost, the watch resumes from the next revision on
+//! another endpoint.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -37,21 +38,22 @@ pub struct WatchArgs {
     /// Watch all keys with this prefix.
     #[arg(long)]
     prefix: bool,
-    /// Revision to begin with; 0 for the next one.
+    /// Revision to start watching from (0 for the next revision).
     #[arg(long, default_value_t = 0)]
     rev: i64,
-    /// Also print what the key was before.
+    /// Also print the previous key-value pair.
     #[arg(long)]
     prev_kv: bool,
-    /// Print the revision now and then if nothing happens.
+    /// Periodically print the current revision while there are no events.
     #[arg(long)]
     progress_notify: bool,
-    /// Command to run for each event, which finds it in variables like ETCD_WATCH_KEY.
+    /// Command to run for each event. The event is passed in environment variables such as
+    /// ETCD_WATCH_KEY.
     #[arg(last = true)]
     command: Vec<OsString>,
 }
 
-/// A line of standard input.
+/// A command entered in interactive mode.
 #[derive(Parser)]
 #[command(no_binary_name = true)]
 struct Line {
@@ -60,7 +62,7 @@ struct Line {
 }
 
 struct Watch {
-    /// The request that goes on after the last event.
+    /// The request that resumes the watch after the last event received.
     request: WatchCreateRequest,
     command: Vec<OsString>,
 }
@@ -68,7 +70,7 @@ struct Watch {
 impl WatchArgs {
     fn watch(self, watch_id: i64) -> Result<Watch, ClientError> {
         let key = self.key.ok_or_else(|| {
-            let text = "watch: the key is missing; give '' and --prefix to watch all keys";
+            let text = "watch: missing key; use '' with --prefix to watch all keys";
             ClientError::Usage(text.into())
         })?;
         let (key, range_end) = range(&key, self.range_end.as_deref(), self.prefix, false)?;
@@ -88,7 +90,8 @@ impl WatchArgs {
     }
 }
 
-/// Prints events until the server ends the watch, or standard input ends in interactive mode.
+/// Prints events until the server cancels the watch or, in interactive mode, standard input is
+/// closed.
 pub async fn watch(
     endpoints: &Endpoints,
     args: WatchArgs,
@@ -109,7 +112,7 @@ pub async fn watch(
     session.run().await
 }
 
-/// Reads standard input on a thread of its own, which nobody waits for.
+/// Reads standard input on a detached thread.
 fn lines() -> Receiver<io::Result<String>> {
     let (lines, receiver) = channel(1);
     std::thread::spawn(move || {
@@ -139,7 +142,7 @@ struct Stream {
 impl Session<'_> {
     async fn run(mut self) -> Result<(), ClientError> {
         loop {
-            // A server answers the call only once it has a request.
+            // The server does not respond until the stream has carried a request.
             while self.watches.is_empty() {
                 let line = next_line(&mut self.lines).await?;
                 self.obey(&line)?;
@@ -149,7 +152,7 @@ impl Session<'_> {
         }
     }
 
-    /// Begins all watches at the first endpoint that can serve them. Waits for one if there is none.
+    /// Starts all watches on the first available endpoint, retrying until there is one.
     async fn open(&mut self) -> Result<Stream, ClientError> {
         let watches = self.watches.values();
         let created = watches.map(|watch| RequestUnion::CreateRequest(watch.request.clone()));
@@ -160,7 +163,7 @@ impl Session<'_> {
             match self.endpoints.first(Kind::Read, call).await {
                 Err(error @ (ClientError::Unreachable(_) | ClientError::Unable(_))) => {
                     if !has_told {
-                        eprintln!("little-raft: {error}; the watch waits");
+                        eprintln!("little-raft: {error}; retrying");
                     }
                     has_told = true;
                     tokio::time::sleep(PAUSE).await;
@@ -170,7 +173,7 @@ impl Session<'_> {
         }
     }
 
-    /// Prints what happens. Returns when the server is lost.
+    /// Prints events until the connection is lost or no watches remain.
     async fn follow(&mut self, stream: &mut Stream) -> Result<(), ClientError> {
         while !self.watches.is_empty() {
             tokio::select! {
@@ -182,7 +185,7 @@ impl Session<'_> {
                 },
                 line = next_line(&mut self.lines) => {
                     if let Some(union) = self.obey(&line?)? {
-                        // If this server is lost, the next one gets the request.
+                        // If sending fails, the watch is recreated on the next connection.
                         drop(stream.requests.send(request(union)).await);
                     }
                 }
@@ -200,10 +203,10 @@ impl Session<'_> {
         Ok(RequestUnion::CreateRequest(request))
     }
 
-    /// Carries out a line of standard input. Returns the request to send.
+    /// Executes an interactive command and returns the request to send, if any.
     fn obey(&mut self, line: &str) -> Result<Option<RequestUnion>, ClientError> {
         let bad = |reason: &str| ClientError::Usage(format!("{line:?}: {reason}"));
-        let words = words(line).ok_or_else(|| bad("a quotation mark is missing"))?;
+        let words = words(line).ok_or_else(|| bad("missing closing quote"))?;
         match words.first().map(String::as_str) {
             None => Ok(None),
             Some("progress") => Ok(Some(RequestUnion::ProgressRequest(WatchProgressRequest {}))),
@@ -271,8 +274,8 @@ impl Session<'_> {
 async fn open(channel: Connected, first: Vec<WatchRequest>) -> Result<Stream, Status> {
     let (requests, receiver) = channel_for(first);
     let mut call = Request::new(receiver);
-    // A member without a leader would tell of nothing. So another one is asked.
-    let yes = "true".parse().expect("it is text");
+    // A member without a leader would send no events, so have it reject the request instead.
+    let yes = "true".parse().expect("literal should be valid metadata");
     call.metadata_mut().insert("hasleader", yes);
     let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
     let answers = client.watch(call).await.map(Response::into_inner)?;
@@ -282,7 +285,7 @@ async fn open(channel: Connected, first: Vec<WatchRequest>) -> Result<Stream, St
 fn channel_for(first: Vec<WatchRequest>) -> (Sender<WatchRequest>, ReceiverStream<WatchRequest>) {
     let (requests, receiver) = channel(first.len() + 1);
     for request in first {
-        requests.try_send(request).expect("there is room");
+        requests.try_send(request).expect("channel should have capacity");
     }
     (requests, ReceiverStream::new(receiver))
 }
@@ -292,14 +295,14 @@ fn request(union: RequestUnion) -> WatchRequest {
     WatchRequest { request_union }
 }
 
-/// Waits for a line of standard input, if that is read at all.
+/// Waits for a line of standard input. Never completes outside interactive mode.
 async fn next_line(
     lines: &mut Option<Receiver<io::Result<String>>>,
 ) -> Result<String, ClientError> {
     let Some(lines) = lines else {
         return std::future::pending().await;
     };
-    let ended = || io::Error::new(io::ErrorKind::UnexpectedEof, "standard input has ended");
+    let ended = || io::Error::new(io::ErrorKind::UnexpectedEof, "standard input was closed");
     let line = lines.recv().await.unwrap_or_else(|| Err(ended()));
     Ok(line?)
 }
@@ -317,7 +320,7 @@ async fn run(command: &[OsString], revision: i64, event: &Event) -> Result<(), C
         )
         .env("ETCD_WATCH_KEY", quoted(&kv.key))
         .env("ETCD_WATCH_VALUE", quoted(&kv.value));
-    // The connection is kept up meanwhile.
+    // Run on a blocking thread so that the connection stays alive.
     let ended = tokio::task::spawn_blocking(move || child.status()).await;
     let failed = match ended.map_err(io::Error::other).flatten() {
         Ok(status) if status.success() => return Ok(()),
@@ -336,7 +339,7 @@ pub fn event_type(event: &Event) -> &'static str {
     }
 }
 
-/// Returns bytes in quotation marks, as Go writes them.
+/// Quotes and escapes bytes in the same way as Go.
 fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from("\"");
     for chunk in bytes.utf8_chunks() {

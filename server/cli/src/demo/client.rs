@@ -1,4 +1,4 @@
-//! A client of one replica.
+//! A client for a single replica.
 
 use std::time::Duration;
 
@@ -11,12 +11,13 @@ use little_raft_api::mvccpb::KeyValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-/// The keys of one page of a long range; far from the 4 MiB that a client accepts.
+/// The number of keys per page of a large range, which keeps responses well below the 4 MiB message
+/// limit.
 const PAGE_KEYS: i64 = 2_000;
-/// Time that a read of many keys may take.
+/// The timeout for reading one page.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A connection to one replica. It is made when it is first needed, and again after it broke.
+/// A connection to one replica. It connects lazily and reconnects after a failure.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(super) channel: Channel,
@@ -30,13 +31,14 @@ pub enum Outcome {
         /// The store's revision after the write.
         revision: i64,
     },
-    /// The write was not done, and never will be.
+    /// The write was rejected and will never be applied.
     Refused,
-    /// The write was never sent: nobody listens at the address.
+    /// The write was never sent, because no connection could be established.
     Unsent,
-    /// The write may or may not have been done: the replica died or was silent before it answered.
+    /// The write may or may not have been applied, because the replica failed or timed out before
+    /// responding.
     Unknown {
-        /// Whether there was no answer in time.
+        /// Whether the request timed out.
         timed_out: bool,
     },
 }
@@ -56,25 +58,25 @@ impl Outcome {
 }
 
 impl Client {
-    /// Creates a client. Nothing is sent yet. The call needs a tokio runtime around it.
+    /// Creates a client without connecting. Must be called within a tokio runtime.
     ///
     /// # Panics
-    /// If `address` is not `host:port`.
+    /// Panics if `address` is not of the form `host:port`.
     pub fn new(address: &str) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .expect("host:port makes a URL")
+            .expect("address should be host:port")
             .connect_timeout(Duration::from_secs(1));
         Self {
             channel: endpoint.connect_lazy(),
         }
     }
 
-    /// Returns the connection, for calls that this type has no method for.
+    /// Returns the underlying channel, for requests that this type does not wrap.
     pub fn channel(&self) -> Channel {
         self.channel.clone()
     }
 
-    /// Writes one key, once.
+    /// Writes a key without retrying.
     pub async fn put(&self, key: &str, value: &str, timeout: Duration) -> Outcome {
         let request = PutRequest {
             key: Bytes::copy_from_slice(key.as_bytes()),
@@ -90,10 +92,10 @@ impl Client {
         }
     }
 
-    /// Reads one key linearizably.
+    /// Performs a linearizable read of one key.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer within `timeout`.
+    /// Returns an error if the request is rejected or times out.
     pub async fn get(&self, key: &str, timeout: Duration) -> Result<Option<KeyValue>, Status> {
         let request = RangeRequest {
             key: Bytes::copy_from_slice(key.as_bytes()),
@@ -104,11 +106,11 @@ impl Client {
         Ok(answer.kvs.into_iter().next())
     }
 
-    /// Reads all keys with a prefix in order, at the newest revision or at a given one. The read is linearizable.
-    /// Returns the revision too.
+    /// Performs a linearizable read of all keys with `prefix` at `revision`, or at the latest
+    /// revision. Returns the revision and the keys in order.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer within ten seconds for each page.
+    /// Returns an error if the request is rejected or a page takes more than ten seconds.
     pub async fn get_all(
         &self,
         prefix: &str,
@@ -118,10 +120,10 @@ impl Client {
         self.pages(request).await
     }
 
-    /// Reads all keys with a prefix from the replica's own state, which may be older.
+    /// Reads all keys with `prefix` from the replica's local state, which may be stale.
     ///
     /// # Errors
-    /// The same as those of [`get_all`](Self::get_all).
+    /// See [`get_all`](Self::get_all).
     pub async fn get_all_local(&self, prefix: &str) -> Result<Vec<KeyValue>, Status> {
         let mut request = all(prefix, 0);
         request.serializable = true;
@@ -146,17 +148,17 @@ impl Client {
         }
     }
 
-    /// Returns the replica's status, from its own state.
+    /// Returns the replica's local status.
     ///
     /// # Errors
-    /// If it doesn't answer within `timeout`.
+    /// Returns an error if the request fails or times out.
     pub async fn status(&self, timeout: Duration) -> Result<StatusResponse, Status> {
         let mut maintenance = MaintenanceClient::new(self.channel.clone());
         timed(timeout, maintenance.status(StatusRequest {})).await
     }
 }
 
-/// Checks whether a status says that nothing was done and never will be.
+/// Returns `true` if `status` guarantees that the write was not and will never be applied.
 fn is_definite(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted
         || status.message().starts_with(NO_DATA)
@@ -177,17 +179,17 @@ fn never_connected(status: &Status) -> bool {
     false
 }
 
-/// Returns the answer to a call, which must come in time.
+/// Awaits `call` with a timeout and returns the response body.
 ///
 /// # Errors
-/// If the replica refuses, or doesn't answer in time.
+/// Returns an error if the request is rejected or times out.
 pub async fn timed<T>(
     timeout: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Status> {
     match tokio::time::timeout(timeout, call).await {
         Ok(answer) => answer.map(tonic::Response::into_inner),
-        Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+        Err(_) => Err(Status::deadline_exceeded("request timed out")),
     }
 }
 
@@ -201,8 +203,8 @@ fn all(prefix: &str, revision: i64) -> RangeRequest {
     }
 }
 
-/// Returns the first key behind all keys with this prefix. The last character of the prefix must not be the highest
-/// one.
+/// Returns the exclusive end of the range of keys with `prefix`, whose last byte must be less than
+/// 0xff.
 fn prefix_end(prefix: &str) -> Bytes {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {

@@ -1,4 +1,4 @@
-//! The deeds of the demo's user, by keys or on the page.
+//! Actions that the user can trigger from the keyboard or the dashboard.
 
 use std::time::Duration;
 
@@ -9,31 +9,31 @@ use tonic::Status;
 use super::replicas::{COUNT, SEATS, State};
 use super::watch::Stage;
 
-/// Time that a replica has to name the members.
+/// The timeout for listing the members.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Something that is done to one replica's process or network.
+/// An action on a replica's process or network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deed {
-    /// Kill it with SIGKILL.
+    /// Kills the process with SIGKILL.
     Kill,
-    /// Pause it with SIGSTOP.
+    /// Pauses the process with SIGSTOP.
     Pause,
-    /// Continue it with SIGCONT.
+    /// Resumes the process with SIGCONT.
     Resume,
-    /// Start it, after a SIGKILL if it runs.
+    /// Starts the process, killing it first if it is running.
     Start,
-    /// Lose all messages to and from the other replicas.
+    /// Drops all messages to and from the other replicas.
     CutOff,
-    /// Lose no more.
+    /// Ends the partition.
     Mend,
 }
 
-/// The deed in words, or the reason why it wasn't done.
+/// A description of the completed action, or the reason why it failed.
 pub type Done = Result<Text, Text>;
 
 impl Stage {
-    /// Does something to a replica.
+    /// Performs an action on a replica.
     pub fn act(&self, deed: Deed, which: usize) -> Done {
         let mut replicas = self.replicas();
         let (state, number) = (replicas.state(which), which + 1);
@@ -50,7 +50,8 @@ impl Stage {
                 replicas.pause(which);
                 said(
                     format!(
-                        "Replica {number} was paused (SIGSTOP): its connections stay, and it is silent."
+                        "Replica {number} was paused (SIGSTOP): its connections stay open, but it \
+                         does not respond."
                     ),
                     format!("副本 {number} 已暂停（SIGSTOP）：连接还在，但它不再出声。"),
                 )
@@ -58,7 +59,7 @@ impl Stage {
             Deed::Resume if state == State::Paused => {
                 replicas.resume(which);
                 said(
-                    format!("Replica {number} continues (SIGCONT)."),
+                    format!("Replica {number} was resumed (SIGCONT)."),
                     format!("副本 {number} 继续运行（SIGCONT）。"),
                 )
             }
@@ -66,41 +67,41 @@ impl Stage {
                 replicas.kill(which);
                 match replicas.start(which) {
                     Ok(()) => said(
-                        format!("Replica {number} was started again."),
+                        format!("Replica {number} was restarted."),
                         format!("副本 {number} 已重新启动。"),
                     ),
                     Err(error) => refused(
-                        format!("Replica {number} can't be started: {error}."),
+                        format!("Replica {number} failed to start: {error}."),
                         format!("副本 {number} 无法启动：{error}。"),
                     ),
                 }
             }
             Deed::CutOff if runs && replicas.set_cut_off(which, true) => said(
-                format!("Replica {number} was cut off: no message reaches it or leaves it."),
+                format!("Replica {number} was partitioned: all its peer messages are dropped."),
                 format!("副本 {number} 已断网：消息进不去，也出不来。"),
             ),
             Deed::Mend if runs && replicas.set_cut_off(which, false) => said(
-                format!("Replica {number} was connected again."),
+                format!("Replica {number} was reconnected."),
                 format!("副本 {number} 已恢复联网。"),
             ),
             Deed::Resume => refused(
-                format!("Replica {number} isn't paused."),
+                format!("Replica {number} is not paused."),
                 format!("副本 {number} 没有暂停。"),
             ),
             _ => refused(
-                format!("Replica {number} doesn't run."),
+                format!("Replica {number} is not running."),
                 format!("副本 {number} 没有运行。"),
             ),
         }
     }
 
-    /// Starts another replica, which asks the group to accept it.
+    /// Starts a new replica that joins the cluster.
     pub async fn add(&self) -> Done {
         let Some((asked, members)) = self.who_answers(None).await else {
             return nobody_answers();
         };
         let mut replicas = self.replicas();
-        // A member that was killed still has its seat, and its data.
+        // A killed member still occupies its slot and keeps its data.
         let is_free = |seat: &usize| {
             let url = format!("http://{}", replicas.peer_address(*seat));
             let is_member = members.iter().any(|member| member.peer_ur_ls.contains(&url));
@@ -108,7 +109,7 @@ impl Stage {
         };
         let Some(seat) = (COUNT..SEATS).find(is_free) else {
             return refused(
-                format!("There is room for {SEATS} replicas."),
+                format!("The demo supports at most {SEATS} replicas."),
                 format!("最多 {SEATS} 个副本。"),
             );
         };
@@ -117,18 +118,19 @@ impl Stage {
         match started.and_then(|()| replicas.start(seat)) {
             Ok(()) => said(
                 format!(
-                    "Replica {number} starts with an empty disk. It gets its vote once it has caught up."
+                    "Replica {number} is starting with an empty disk. It becomes a voter once it \
+                     has caught up."
                 ),
                 format!("副本 {number} 以空磁盘启动，追上日志后获得投票权。"),
             ),
             Err(error) => refused(
-                format!("Replica {number} can't be started: {error}."),
+                format!("Replica {number} failed to start: {error}."),
                 format!("副本 {number} 无法启动：{error}。"),
             ),
         }
     }
 
-    /// Removes a replica from the group, and starts another one in its place.
+    /// Removes a replica from the cluster and starts a replacement.
     pub async fn replace(&self, which: usize) -> Done {
         let Some((asked, _)) = self.who_answers(Some(which)).await else {
             return nobody_answers();
@@ -153,7 +155,8 @@ impl Stage {
         self.add().await.map(removed).map_err(removed)
     }
 
-    /// Returns a replica that knows the members, other than this one, and the members.
+    /// Returns the first replica except `other_than` that responds with a member list, along with
+    /// that list.
     async fn who_answers(&self, other_than: Option<usize>) -> Option<(usize, Vec<Member>)> {
         for which in self.reachable() {
             let asked = self.clients[which].members_within(PATIENCE);
@@ -176,13 +179,13 @@ fn refused(en: String, zh: String) -> Done {
 }
 
 fn nobody_answers() -> Done {
-    refused("No replica answers.".into(), "没有副本应答。".into())
+    refused("No replica is responding.".into(), "没有副本应答。".into())
 }
 
 fn not_now(status: &Status) -> Done {
     let reason = status.message();
     refused(
-        format!("The group can't do it now: {reason}."),
+        format!("The cluster cannot serve this request right now: {reason}."),
         format!("组现在无法做到：{reason}。"),
     )
 }

@@ -1,31 +1,32 @@
-//! The errors that end the demo early.
+//! Errors that abort the demo.
 
 use std::io;
 use std::path::PathBuf;
 use std::process::{ExitCode, ExitStatus};
 
-/// The error that ended the demo early.
+/// An error that aborts the demo.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DemoError {
-    /// The folder of the demo can't be used.
-    #[error("can't use {path}: {source}; choose another with --dir")]
+    /// The demo's directory cannot be used.
+    #[error("cannot use {path}: {source}; use --dir to specify a different one")]
     Folder {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The operating system refused something.
-    #[error("can't {action}: {source}")]
+    /// A system call failed.
+    #[error("cannot {action}: {source}")]
     System {
         /// The action that failed.
         action: &'static str,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A replica ended that should run.
-    #[error("replica {replica} ended by itself ({status}): {last_words}; {log} has all it said")]
+    /// A replica exited unexpectedly.
+    #[error("replica {replica} exited unexpectedly ({status}): {last_words}; see {log} for the \
+         full log")]
     Ended {
         /// The number of the replica.
         replica: usize,
@@ -33,25 +34,25 @@ pub enum DemoError {
         status: ExitStatus,
         /// The last line of its log.
         last_words: String,
-        /// The file of its log.
+        /// The path of its log file.
         log: PathBuf,
     },
-    /// Something didn't happen in time.
-    #[error("waited {seconds} s for {what} in vain; {dir} has what the replicas said")]
+    /// A step timed out.
+    #[error("timed out after {seconds} s waiting for {what}; see the replica logs in {dir}")]
     TooLong {
         /// The event that was expected.
         what: &'static str,
-        /// The seconds that the demo waited.
+        /// The timeout, in seconds.
         seconds: u64,
-        /// The directory of the logs.
+        /// The directory that contains the logs.
         dir: PathBuf,
     },
-    /// A guarantee was broken.
-    #[error("{what}; {dir} has the data and what the replicas said")]
+    /// A guarantee was violated.
+    #[error("{what}; see the data and replica logs in {dir}")]
     Broken {
-        /// The guarantee.
+        /// A description of the violation.
         what: String,
-        /// The directory of the data.
+        /// The directory that contains the data and logs.
         dir: PathBuf,
     },
     /// The user interrupted the demo.
@@ -60,7 +61,7 @@ pub enum DemoError {
 }
 
 impl DemoError {
-    /// Returns the code that shells use for an interrupted program, else 1.
+    /// Returns the exit code: 130 if the demo was interrupted, and 1 otherwise.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Interrupted => ExitCode::from(130),

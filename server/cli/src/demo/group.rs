@@ -1,5 +1,5 @@
-//! Requests that change the group. They can be repeated until they succeed: an earlier attempt that got no answer may
-//! have had its effect.
+//! Membership and timing requests. They are safe to retry, even if an earlier attempt took effect
+//! without a response.
 
 use std::time::Duration;
 
@@ -24,35 +24,35 @@ impl Client {
     /// Returns the members.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer in time.
+    /// Returns an error if the request is rejected or times out.
     pub async fn members(&self) -> Result<Vec<Member>, Status> {
         self.members_within(TIMEOUT).await
     }
 
-    /// Does the same, with less patience.
+    /// Returns the members, using `time` as the timeout.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer in this time.
+    /// Returns an error if the request is rejected or times out.
     pub async fn members_within(&self, time: Duration) -> Result<Vec<Member>, Status> {
         let mut cluster = ClusterClient::new(self.channel.clone());
         let request = MemberListRequest { linearizable: true };
         Ok(timed(time, cluster.member_list(request)).await?.members)
     }
 
-    /// Returns the member with this peer address, a `host:port`.
+    /// Returns the member whose peer address (`host:port`) is `peer_address`.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer in time.
+    /// Returns an error if the request is rejected or times out.
     pub async fn member_at(&self, peer_address: &str) -> Result<Option<Member>, Status> {
         let url = format!("http://{peer_address}");
         let members = self.members().await?;
         Ok(members.into_iter().find(|member| member.peer_ur_ls.contains(&url)))
     }
 
-    /// Adds a voter, which is started afterwards.
+    /// Adds a voter that has not been started yet.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer in time.
+    /// Returns an error if the request is rejected or times out.
     pub async fn add_member(&self, peer_address: &str) -> Result<(), Status> {
         let mut cluster = ClusterClient::new(self.channel.clone());
         let request = MemberAddRequest {
@@ -62,10 +62,10 @@ impl Client {
         was_added(timed(TIMEOUT, cluster.member_add(request)).await)
     }
 
-    /// Adds a witness, which is started afterwards.
+    /// Adds a witness that has not been started yet.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer in time.
+    /// Returns an error if the request is rejected or times out.
     pub async fn add_witness(&self, name: &str, peer_address: &str) -> Result<(), Status> {
         let mut witnesses = WitnessesClient::new(self.channel.clone());
         let request = AddWitnessRequest {
@@ -78,7 +78,7 @@ impl Client {
     /// Removes a member.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer in time.
+    /// Returns an error if the request is rejected or times out.
     pub async fn remove_member(&self, id: u64) -> Result<(), Status> {
         let mut cluster = ClusterClient::new(self.channel.clone());
         let request = MemberRemoveRequest { id };
@@ -88,10 +88,10 @@ impl Client {
         }
     }
 
-    /// Transfers leadership, if this replica leads.
+    /// Transfers leadership. This replica must be the leader.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer in time.
+    /// Returns an error if the request is rejected or times out.
     pub async fn move_leader(&self, to: u64) -> Result<(), Status> {
         let mut maintenance = MaintenanceClient::new(self.channel.clone());
         let request = MoveLeaderRequest { target_id: to };
@@ -100,19 +100,19 @@ impl Client {
             .map(drop)
     }
 
-    /// Returns the timeouts that the replica uses.
+    /// Returns the replica's heartbeat interval and election timeout.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer in time.
+    /// Returns an error if the request is rejected or times out.
     pub async fn timing(&self) -> Result<TimingResponse, Status> {
         let mut timing = TimingClient::new(self.channel.clone());
         timed(TIMEOUT, timing.get(GetTimingRequest {})).await
     }
 
-    /// Changes the timeouts of all replicas.
+    /// Sets the heartbeat interval and election timeout for the whole cluster.
     ///
     /// # Errors
-    /// If the replica refuses, or doesn't answer in time.
+    /// Returns an error if the request is rejected or times out.
     pub async fn set_timing(
         &self,
         heartbeat: Duration,

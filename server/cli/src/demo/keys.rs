@@ -1,4 +1,4 @@
-//! Reads single keys from a terminal.
+//! Keyboard input.
 
 use std::io::{self, IsTerminal, Read};
 use std::thread;
@@ -8,23 +8,23 @@ use tokio::sync::mpsc;
 
 use super::controls::Deed;
 
-/// A terminal that returns each key at once and doesn't show it. Dropping this restores the terminal.
+/// Reads key presses without line buffering or echo. The terminal settings are restored on drop.
 pub struct Keys {
     pressed: mpsc::UnboundedReceiver<char>,
     before: Option<Termios>,
 }
 
-/// The action that the user asks for.
+/// A keyboard command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wish {
-    /// Do something to a replica.
+    /// Performs an action on a replica.
     Act(Deed, usize),
-    /// End the demo.
+    /// Quits the demo.
     Quit,
 }
 
 impl Keys {
-    /// Begins to read keys if standard input is a terminal. Otherwise there are never any keys.
+    /// Starts reading key presses. If standard input is not a terminal, no keys are ever reported.
     pub fn listen() -> Self {
         let (sender, pressed) = mpsc::unbounded_channel();
         let before = io::stdin().is_terminal().then(one_by_one).flatten();
@@ -41,12 +41,13 @@ impl Keys {
         Self { pressed, before }
     }
 
-    /// Returns whether there is a terminal.
+    /// Returns `true` if standard input is a terminal.
     pub fn are_there(&self) -> bool {
         self.before.is_some()
     }
 
-    /// Waits for the next action: a letter, and the number of a replica. Waits forever if there is no terminal.
+    /// Waits for the next command, which is `q` or a letter followed by a replica number. Never
+    /// completes without a terminal.
     pub async fn wish(&mut self) -> Wish {
         let mut letter = ' ';
         loop {
@@ -69,7 +70,7 @@ impl Drop for Keys {
     }
 }
 
-/// Makes the terminal return each key at once. Ctrl-C is still a signal.
+/// Disables line buffering and echo, and returns the previous settings. Ctrl-C still raises SIGINT.
 fn one_by_one() -> Option<Termios> {
     let before = tcgetattr(io::stdin()).ok()?;
     let mut changed = before.clone();

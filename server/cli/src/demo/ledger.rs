@@ -1,4 +1,4 @@
-//! The record of all writes and their outcomes, and the check whether the replicas agree with it.
+//! Records the outcome of every write and verifies the replicas against that record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,8 @@ use little_raft_api::mvccpb::KeyValue;
 
 use super::client::Outcome;
 
-/// The record of all writes. Each key is written by one attempt only, so the version of a key says how often that
-/// attempt was applied.
+/// The record of all writes. Each key is written by exactly one attempt, so its version shows how
+/// many times that attempt was applied.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     /// The revision of each acknowledged key.
@@ -16,23 +16,23 @@ pub struct Ledger {
     unknown: BTreeSet<String>,
 }
 
-/// The disagreements between the replicas and the ledger. It is empty if nothing is wrong.
+/// The discrepancies between the replicas and the ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// Acknowledged writes that some replica doesn't have, or has differently.
+    /// Acknowledged writes that are missing or different on some replica.
     pub lost: BTreeSet<String>,
     /// Writes that some replica applied more than once.
     pub twice: BTreeSet<String>,
-    /// Refused writes that some replica has all the same.
+    /// Rejected writes that some replica applied anyway.
     pub unwanted: BTreeSet<String>,
-    /// Writes that one replica has and another hasn't, or has differently.
+    /// Writes that differ between replicas.
     pub disputed: BTreeSet<String>,
-    /// Keys that nobody wrote.
+    /// Keys that were never written.
     pub strange: BTreeSet<String>,
 }
 
 impl Verdict {
-    /// Returns whether nothing is wrong.
+    /// Returns `true` if there are no discrepancies.
     pub fn is_clean(&self) -> bool {
         *self == Self::default()
     }
@@ -55,7 +55,7 @@ impl Ledger {
         }
     }
 
-    /// Returns the number of all writes.
+    /// Returns the total number of writes.
     pub fn writes(&self) -> usize {
         self.acknowledged.len() + self.refused.len() + self.unknown.len()
     }
@@ -76,7 +76,8 @@ impl Ledger {
         found.iter().filter(unknown).count()
     }
 
-    /// Compares the record with all keys of each replica, read at one revision.
+    /// Compares the ledger with the keys of each replica, which must all be read at the same
+    /// revision.
     pub fn check(&self, replicas: &[Vec<KeyValue>]) -> Verdict {
         let mut verdict = Verdict::default();
         for found in replicas {
@@ -116,7 +117,7 @@ impl Ledger {
     }
 }
 
-/// Returns the value that belongs to a key. It reveals a replica that mixed up two writes.
+/// Returns the value to write to `key`. It is unique per key, so that swapped values are detected.
 pub fn value_of(key: &str) -> String {
     format!("the value of {key}, written once")
 }

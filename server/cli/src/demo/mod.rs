@@ -1,4 +1,4 @@
-//! `demo`: three replicas as three processes, and a tour that shows what they can do.
+//! The `demo` command, which runs a local three-process cluster and a guided tour.
 
 pub mod client;
 mod controls;
@@ -34,24 +34,24 @@ use tour::{Figures, Tour};
 use watch::Stage;
 use writer::{Pace, SHORT_PATIENCE, Writer};
 
-/// Start three replicas and show what they can do.
+/// Start a local three-replica cluster and run a guided tour.
 #[derive(Args, Clone, Debug)]
 pub struct DemoArgs {
-    /// Directory for the replicas' data [default: a temporary folder, removed at the end]
+    /// Directory for the replicas' data [default: a temporary directory that is removed on exit]
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// End after the tour, in a terminal too.
+    /// Exit after the tour, even when running in a terminal.
     #[arg(long)]
     pub tour: bool,
-    /// Leave out the tour: it's your turn at once, on the page and in the terminal. Ctrl-C ends the demo.
+    /// Skip the tour and control the cluster from the dashboard or keyboard. Press Ctrl-C to exit.
     #[arg(long, conflicts_with_all = ["tour", "json"])]
     pub no_tour: bool,
-    /// Print one JSON object at the end; the tour goes to standard error.
+    /// Print the results as a JSON object, and write the tour to standard error.
     #[arg(long)]
     pub json: bool,
 }
 
-/// The pace of the writes after the tour, so that there is something to see.
+/// The light write load that keeps the cluster active after the tour.
 const GENTLE: Pace = Pace {
     lanes: 4,
     pause: Duration::from_millis(20),
@@ -61,7 +61,7 @@ const GENTLE: Pace = Pace {
 /// Runs the demo.
 ///
 /// # Errors
-/// If the demo can't start, if a step fails, or if the user ends it early.
+/// Returns an error if the demo cannot start, a step fails, or the user interrupts the tour.
 pub fn run(args: &DemoArgs) -> Result<(), DemoError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -72,7 +72,7 @@ pub fn run(args: &DemoArgs) -> Result<(), DemoError> {
 }
 
 async fn play(args: &DemoArgs) -> Result<(), DemoError> {
-    let program = std::env::current_exe().map_err(system("find this program"))?;
+    let program = std::env::current_exe().map_err(system("locate the current executable"))?;
     let mut signals = Signals::listen()?;
     let folder = Folder::open(args.dir.as_deref())?;
     let replicas = Replicas::new(&program, &folder.path, &[]).map_err(folder.unusable())?;
@@ -99,7 +99,7 @@ async fn play(args: &DemoArgs) -> Result<(), DemoError> {
     stage.replicas().kill_all();
     drop(keys);
     if args.json {
-        // The exit code reports the failure even if nobody can read this text.
+        // Ignore write errors, because the exit code also reports a failure.
         let _ = writeln!(
             io::stdout(),
             "{}",
@@ -107,7 +107,7 @@ async fn play(args: &DemoArgs) -> Result<(), DemoError> {
         );
     }
     match result {
-        // The folder is kept, so that the failure can be examined.
+        // Keep the directory for debugging.
         Err(error) if !matches!(error, DemoError::Interrupted) => Err(error),
         result => folder.close().and(result),
     }
@@ -116,7 +116,8 @@ async fn play(args: &DemoArgs) -> Result<(), DemoError> {
 fn introduce(stage: &Stage, program: &Path, page: &str) {
     let replicas = stage.replicas();
     let mut text = bold(
-        "Little Raft: three replicas, each a process with a data directory and ports of its own",
+        "Little Raft: three replicas, each a separate process with its own data directory and \
+         ports",
     );
     for which in 0..COUNT {
         let (address, dir) = (replicas.client_address(which), replicas.data_dir(which));
@@ -126,7 +127,7 @@ fn introduce(stage: &Stage, program: &Path, page: &str) {
         .map(|which| replicas.client_address(which))
         .collect();
     let (all, program) = (all.join(","), words::shortest(program));
-    text += &format!("\nWatch them in a browser:\n  {}", bold(page));
+    text += &format!("\nOpen the dashboard:\n  {}", bold(page));
     text += "\nTry it from another terminal:";
     text += &format!("\n  ETCDCTL_API=3 etcdctl --endpoints={all} put greeting hello");
     text += &format!("\n  {} --endpoints={all} get greeting", program.display());
@@ -141,22 +142,24 @@ async fn ends(signals: &mut Signals, keys: &mut Keys) {
     }
 }
 
-/// Obeys the keys after the tour.
+/// Handles keyboard commands after the tour.
 async fn stay(stage: &Stage, keys: &mut Keys, is_quiet: bool) {
     stage.screen.say(&bold("\nYour turn"));
     if is_quiet {
         stage
             .screen
-            .say("Write something on the page, break a replica, and watch who leads.");
+            .say("Write a key in the dashboard, then kill or pause a replica and watch the \
+                 leader change.");
     } else {
         stage.screen.say(
-            "Writes go on, 200 a second. Break it, and watch who leads, and whether writes go on.",
+            "Clients keep writing at 200 writes/s. Kill or pause replicas to see failover in \
+             action.",
         );
         *stage.writer() = Some(Writer::start(&stage.clients, &run_prefix(), GENTLE));
     }
     stage.is_free.store(true, Ordering::Relaxed);
     stage.screen.footer(&dim(
-        "\n  k1 kills replica 1, p1 pauses, c1 continues, r1 restarts it; q quits\n",
+        "\n  k1 kills replica 1, p1 pauses it, c1 resumes it, r1 restarts it; q quits\n",
     ));
     loop {
         match keys.wish().await {
@@ -189,7 +192,7 @@ fn json(figures: &Figures, error: Option<&DemoError>) -> serde_json::Value {
     object
 }
 
-/// Returns a new prefix for the keys of this run. A directory may have been used before.
+/// Returns a unique key prefix, because the directory may contain data from an earlier run.
 fn run_prefix() -> String {
     format!("demo/{:016x}/", replicas::random())
 }
@@ -198,12 +201,12 @@ fn system(action: &'static str) -> impl Fn(std::io::Error) -> DemoError {
     move |source| DemoError::System { action, source }
 }
 
-/// The signals that ask a program to end and let it clean up.
+/// Handlers for the signals that request a graceful shutdown.
 struct Signals([Signal; 3]);
 
 impl Signals {
     fn listen() -> Result<Self, DemoError> {
-        let listen = |kind| signal(kind).map_err(system("listen for signals"));
+        let listen = |kind| signal(kind).map_err(system("install signal handlers"));
         Ok(Self([
             listen(SignalKind::interrupt())?,
             listen(SignalKind::terminate())?,
@@ -221,7 +224,7 @@ impl Signals {
     }
 }
 
-/// The directory of the replicas.
+/// The directory that holds the replicas' data and logs.
 struct Folder {
     path: PathBuf,
     temporary: bool,

@@ -1,4 +1,4 @@
-//! The part of the tour that changes the group: a member joins, is replaced, gets leadership, and leaves.
+//! The tour steps that change the membership, the leader and the timing.
 
 use std::time::{Duration, Instant};
 
@@ -8,15 +8,15 @@ use super::screen::bold;
 use super::tour::{Held, Tour};
 use super::words::ms;
 
-/// The place of the member that joins.
+/// The slot of the member that joins.
 const FOURTH: usize = COUNT;
-/// The place of the member that replaces it. It has an address of its own, because an id is never used twice.
+/// The slot of its replacement, which needs a different address because IDs are never reused.
 const FIFTH: usize = COUNT + 1;
 const HEARTBEAT: Duration = Duration::from_millis(60);
 const ELECTION: Duration = Duration::from_millis(600);
 
 impl Tour {
-    /// Runs this part.
+    /// Runs the reconfiguration steps.
     pub(super) async fn regroup(&mut self) -> Held {
         self.add_a_fourth().await?;
         self.replace_a_dead_one().await?;
@@ -26,15 +26,16 @@ impl Tour {
     }
 
     async fn add_a_fourth(&mut self) -> Held {
-        self.heading("Add a fourth");
+        self.heading("Add a fourth replica");
         let begun = Instant::now();
         self.join(FOURTH, 0).await?;
         let joined = begun.elapsed();
         self.figures.join = Some(joined);
         self.write_through(FOURTH, true);
         self.tell(&format!(
-            "Replica 4 joined under load, with an empty disk: it learned all that was written, and votes after {}.\n\
-             Three of four are a majority now. It voted only once it had caught up, so no write had to wait for it.",
+            "Replica 4 joined under load with an empty disk, caught up, and became a voter after \
+             {}.\nThe quorum is now three of four. It was a learner until it had caught up, so it \
+             never delayed a write.",
             bold(&ms(joined)),
         ))
         .await;
@@ -42,7 +43,7 @@ impl Tour {
     }
 
     async fn replace_a_dead_one(&mut self) -> Held {
-        self.heading("Replace a dead one");
+        self.heading("Replace a failed replica");
         self.write_through(FOURTH, false);
         self.stage.replicas().kill(FOURTH);
         let begun = Instant::now();
@@ -53,7 +54,8 @@ impl Tour {
         self.figures.replace = Some(replaced);
         self.write_through(FIFTH, true);
         self.tell(&format!(
-            "SIGKILL to replica 4. It was removed, and replica 5 added instead, which votes after {}. Writes went on.",
+            "Replica 4 was killed and removed. Its replacement, replica 5, became a voter after \
+             {}. Writes continued.",
             bold(&ms(replaced)),
         ))
         .await;
@@ -63,11 +65,12 @@ impl Tour {
     async fn hand_over(&mut self) -> Held {
         self.heading("Transfer leadership");
         let (from, to, pause) = self
-            .until("leadership to move", async || self.try_hand_over().await)
+            .until("the leadership transfer", async || self.try_hand_over().await)
             .await?;
         self.figures.transfer = Some(pause);
         self.tell(&format!(
-            "Replica {} handed over to replica {}, which led {} later: no election timeout had to pass.",
+            "Replica {} transferred leadership to replica {} in {}, without waiting for an \
+             election timeout.",
             from + 1,
             to + 1,
             bold(&ms(pause)),
@@ -90,8 +93,8 @@ impl Tour {
     }
 
     async fn change_timing(&mut self) -> Held {
-        self.heading("Change the timing of all");
-        self.until("the timing to be changed", async || {
+        self.heading("Change the cluster-wide timing");
+        self.until("the timing change", async || {
             let client = &self.stage.clients[0];
             client.set_timing(HEARTBEAT, ELECTION).await.ok()
         })
@@ -105,8 +108,9 @@ impl Tour {
             .await?;
         }
         self.tell(&format!(
-            "All four use a heartbeat of {} and an election timeout of {} now. The change went through the log:\nwho \
-             was away learns it with everything else, and who joins later too.",
+            "All four replicas now use a heartbeat interval of {} and an election timeout of \
+             {}.\nThe change is replicated through the log, so it also reaches replicas that are \
+             offline or join later.",
             ms(HEARTBEAT),
             ms(ELECTION),
         ))
@@ -115,29 +119,29 @@ impl Tour {
     }
 
     async fn remove_it_again(&mut self) -> Held {
-        self.heading("Remove it again");
+        self.heading("Remove a replica");
         self.write_through(FIFTH, false);
         self.stage.replicas().let_leave(FIFTH);
         self.remove(FIFTH, 0).await?;
-        self.until("the removed replica to end", async || {
+        self.until("the removed replica to exit", async || {
             (self.stage.replicas().state(FIFTH) == State::Down).then_some(())
         })
         .await?;
         self.forget(FIFTH)?;
         self.all_follow().await?;
-        self.tell("It was told that it is no member any more, and its process ended by itself.")
+        self.tell("Replica 5 was notified of its removal and shut itself down.")
             .await;
         Ok(())
     }
 
-    /// Starts a new member that only knows this one, and waits until it votes.
+    /// Starts a replica that joins through `member`, and waits until it is a voter.
     async fn join(&self, which: usize, member: usize) -> Held {
         let asked = &self.stage.clients[member];
         let wiped = self.stage.replicas().let_join(which, member);
         wiped.map_err(emptying)?;
         let peer = self.stage.replicas().peer_address(which);
         self.start(which)?;
-        self.until("who joined to vote", async || {
+        self.until("the new replica to become a voter", async || {
             let member = asked.member_at(&peer).await.ok()??;
             (!member.is_learner && !member.name.is_empty()).then_some(())
         })
@@ -147,7 +151,7 @@ impl Tour {
     async fn remove(&self, which: usize, asked: usize) -> Held {
         let client = &self.stage.clients[asked];
         let peer = self.stage.replicas().peer_address(which);
-        self.until("a removal", async || {
+        self.until("a member to be removed", async || {
             match client.member_at(&peer).await.ok()? {
                 Some(member) => client.remove_member(member.id).await.ok(),
                 None => Some(()),
@@ -171,7 +175,7 @@ impl Tour {
 
 fn emptying(source: std::io::Error) -> DemoError {
     DemoError::System {
-        action: "empty a replica's disk",
+        action: "clear a replica's data directory",
         source,
     }
 }

@@ -1,4 +1,4 @@
-//! Replicas as child processes, which can be started, paused and killed.
+//! Runs replicas as child processes that can be started, paused and killed.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -10,15 +10,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The number of initial members: the smallest group that survives the loss of one.
+/// The number of initial members. This is the smallest cluster that tolerates one failure.
 pub const COUNT: usize = 3;
-/// The most replicas, including those that join later.
+/// The maximum number of replicas, including those that join later.
 pub const SEATS: usize = 10;
 
-/// Replicas, each a child process with a data directory of its own. Dropping this kills them.
+/// A set of replicas, each a child process with its own data directory. They are killed on drop.
 ///
-/// Each child reads its standard input, a pipe whose other end only this process holds. The child exits when the pipe
-/// ends. So no child outlives this process, even if this one is killed with SIGKILL.
+/// Each child's standard input is a pipe from this process, and the child exits when the pipe is
+/// closed. This ensures that no child outlives this process, even if it is killed with SIGKILL.
 #[derive(Debug)]
 pub struct Replicas {
     program: PathBuf,
@@ -26,22 +26,22 @@ pub struct Replicas {
     flags: Vec<String>,
     ports: [Ports; SEATS],
     children: [Slot; SEATS],
-    /// Whether a replica may end by itself, because it is being removed.
+    /// Whether each replica is expected to exit because it is being removed.
     leaving: [bool; SEATS],
-    /// Whether a replica is cut off from the others.
+    /// Whether each replica is partitioned from the others.
     cut_off: [bool; SEATS],
 }
 
 /// The state of a replica's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// The process runs.
+    /// The process is running.
     Running,
     /// The process was paused with SIGSTOP.
     Paused,
-    /// The process was killed, or not started yet.
+    /// The process was killed or has not been started yet.
     Down,
-    /// The process ended, and nobody asked it to.
+    /// The process exited unexpectedly.
     Ended(ExitStatus),
 }
 
@@ -60,13 +60,12 @@ enum Slot {
 }
 
 impl Replicas {
-    /// Prepares three replicas of `program` in the directory `dir`, which is created. Nothing runs yet.
+    /// Creates `dir` and prepares replicas of `program` in it, without starting them.
     ///
-    /// A replica is known by its address. So a directory that was used before gives the replicas the same ports as
-    /// then.
+    /// Replicas are identified by their addresses, so reusing a directory also reuses its ports.
     ///
     /// # Errors
-    /// If `dir` can't be used, or no ports are free.
+    /// Returns an error if `dir` cannot be used or no ports are free.
     pub fn new(program: &Path, dir: &Path, flags: &[&str]) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         Ok(Self {
@@ -80,12 +79,12 @@ impl Replicas {
         })
     }
 
-    /// Starts a replica that doesn't run.
+    /// Starts a replica that is not running.
     ///
     /// # Errors
-    /// If the process can't be started.
+    /// Returns an error if the process cannot be spawned.
     pub fn start(&mut self, which: usize) -> io::Result<()> {
-        assert!(self.pid(which).is_none(), "replica {which} runs already");
+        assert!(self.pid(which).is_none(), "replica {which} is already running");
         let log = File::options()
             .create(true)
             .append(true)
@@ -98,14 +97,15 @@ impl Replicas {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)
-            // Ctrl-C is for the demo only. Also, the system would wake a paused group whose parent is gone.
+            // Use a separate process group so that Ctrl-C reaches only the demo. The kernel also
+            // resumes a stopped process group when it is orphaned.
             .process_group(0);
         self.children[which] = Slot::Running(command.spawn()?);
         self.cut_off[which] = false;
         Ok(())
     }
 
-    /// Kills a replica with SIGKILL, without a warning.
+    /// Kills a replica with SIGKILL.
     pub fn kill(&mut self, which: usize) {
         self.kill_each(&[which]);
     }
@@ -122,13 +122,13 @@ impl Replicas {
         for &which in which {
             let slot = std::mem::replace(&mut self.children[which], Slot::Down);
             if let Slot::Running(mut child) | Slot::Paused(mut child) = slot {
-                // This fails only for a child that was waited for before.
+                // This fails only if the child has already been reaped.
                 drop(child.wait());
             }
         }
     }
 
-    /// Pauses a replica with SIGSTOP. It keeps its connections and answers nothing.
+    /// Pauses a replica with SIGSTOP. Its connections stay open, but it does not respond.
     pub fn pause(&mut self, which: usize) {
         self.signal(which, Signal::STOP);
         let slot = std::mem::replace(&mut self.children[which], Slot::Down);
@@ -138,7 +138,7 @@ impl Replicas {
         };
     }
 
-    /// Continues a paused replica.
+    /// Resumes a paused replica.
     pub fn resume(&mut self, which: usize) {
         self.signal(which, Signal::CONT);
         let slot = std::mem::replace(&mut self.children[which], Slot::Down);
@@ -148,7 +148,8 @@ impl Replicas {
         };
     }
 
-    /// Lets all messages between a running replica and the others be lost, or no more. Returns whether the replica was told.
+    /// Starts or stops dropping all messages between a running replica and its peers. Returns
+    /// `true` if the command was sent to the replica.
     pub fn set_cut_off(&mut self, which: usize, is_cut_off: bool) -> bool {
         let Slot::Running(child) = &mut self.children[which] else {
             return false;
@@ -162,14 +163,14 @@ impl Replicas {
         is_told
     }
 
-    /// Returns whether a replica is cut off from the others.
+    /// Returns `true` if a replica is partitioned from the others.
     pub fn is_cut_off(&self, which: usize) -> bool {
         self.cut_off[which]
     }
 
     fn signal(&self, which: usize, signal: Signal) {
-        // A child that has ended keeps its process id until it is waited for. So the signal never reaches another
-        // process.
+        // An exited child keeps its process ID until it is reaped, so the signal cannot reach an
+        // unrelated process.
         if let Some(pid) = self.pid(which) {
             let _ = kill_process(pid, signal);
         }
@@ -192,12 +193,12 @@ impl Replicas {
         }
     }
 
-    /// Allows a replica to end by itself, because it is being removed from the cluster.
+    /// Marks a replica as expected to exit because it is being removed from the cluster.
     pub fn let_leave(&mut self, which: usize) {
         self.leaving[which] = true;
     }
 
-    /// Returns the process id of a replica that runs or is paused.
+    /// Returns the process ID of a running or paused replica.
     pub fn pid(&self, which: usize) -> Option<Pid> {
         match &self.children[which] {
             Slot::Running(child) | Slot::Paused(child) => Some(Pid::from_child(child)),
@@ -215,7 +216,7 @@ impl Replicas {
         address(self.ports[which].peer)
     }
 
-    /// Returns the directory of all replicas.
+    /// Returns the directory that contains all data directories and logs.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -230,20 +231,21 @@ impl Replicas {
         self.dir.join(format!("{}.log", name(which)))
     }
 
-    /// Makes a replica ask this running one to accept it at its next start. It begins with an empty directory, and counts
-    /// as joined for as long as that directory exists.
+    /// Clears a replica's data and configures it to join through the running replica `member` on
+    /// its next start. The configuration lasts as long as the data directory.
     ///
     /// # Errors
-    /// If the old data can't be removed.
+    /// Returns an error if the old data cannot be removed.
     pub fn let_join(&mut self, which: usize, member: usize) -> io::Result<()> {
         let url = format!("http://{}", self.peer_address(member));
         self.begin_anew(which, &format!("--join={url}"))
     }
 
-    /// Makes a replica join the running cluster of `members` at its next start, as soon as somebody adds it.
+    /// Clears a replica's data and configures it to join the cluster of `members` on its next
+    /// start. The caller must add it as a member.
     ///
     /// # Errors
-    /// If the old data can't be removed.
+    /// Returns an error if the old data cannot be removed.
     pub fn let_join_once_added(&mut self, which: usize, members: &[usize]) -> io::Result<()> {
         let cluster = self.cluster(&[members, &[which]].concat());
         let flags = format!("--initial-cluster-state=existing\n--initial-cluster={cluster}");
@@ -257,20 +259,19 @@ impl Replicas {
         fs::write(self.joined(which), flags)
     }
 
-    /// Removes all data of a replica that doesn't run.
+    /// Deletes the data of a replica that is not running.
     ///
     /// # Errors
-    /// If the data can't be removed.
+    /// Returns an error if the data cannot be removed.
     pub fn forget(&mut self, which: usize) -> io::Result<()> {
-        assert!(self.pid(which).is_none(), "replica {which} runs");
-        // A missing directory is no error.
+        assert!(self.pid(which).is_none(), "replica {which} is still running");
         match fs::remove_dir_all(self.data_dir(which)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
 
-    /// Returns the file with the flags by which a replica joined, one on each line. It is beside the replica's data.
+    /// Returns the path of the file that stores a replica's join flags, one per line.
     fn joined(&self, which: usize) -> PathBuf {
         self.data_dir(which).join("joined")
     }
@@ -282,7 +283,7 @@ impl Replicas {
         named.collect::<Vec<_>>().join(",")
     }
 
-    /// Returns the flags with which `serve` starts this replica.
+    /// Returns the `serve` flags for a replica.
     pub fn serve_flags(&self, which: usize) -> Vec<String> {
         let client = format!("http://{}", self.client_address(which));
         let peer = format!("http://{}", self.peer_address(which));
@@ -310,7 +311,7 @@ impl Drop for Replicas {
     }
 }
 
-/// Returns the name of a replica: the first is 1.
+/// Returns the name of a replica, which is its index plus one.
 pub fn name(which: usize) -> String {
     (which + 1).to_string()
 }
@@ -322,7 +323,7 @@ fn address(port: u16) -> String {
 fn remembered_ports(path: &Path) -> io::Result<[Ports; SEATS]> {
     match fs::read_to_string(path) {
         Ok(text) => parse_ports(&text).ok_or_else(|| {
-            let text = format!("{} is not what the demo wrote there", path.display());
+            let text = format!("{} is not a valid ports file", path.display());
             io::Error::new(io::ErrorKind::InvalidData, text)
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -350,9 +351,11 @@ fn parse_ports(text: &str) -> Option<[Ports; SEATS]> {
     ports?.try_into().ok()
 }
 
-/// Returns free ports below those that the system gives to outgoing connections. Otherwise another process could take
-/// the port of a dead replica. Even a peer that connects to that port could get it, and then talk to itself. Each
-/// process begins its search at another port, so that two searches at the same time don't find the same ports.
+/// Returns free ports below the ephemeral port range.
+///
+/// With an ephemeral port, an outgoing connection could take the port of a stopped replica, and a
+/// peer could even connect to itself. Each process starts searching at a different port, so that
+/// concurrent searches do not collide.
 fn free_ports() -> io::Result<[Ports; SEATS]> {
     const FIRST: u32 = 20_000;
     const BLOCK: u32 = 2 * SEATS as u32;
@@ -362,7 +365,7 @@ fn free_ports() -> io::Result<[Ports; SEATS]> {
     for _ in 0..BLOCKS {
         let search = SEARCHES.fetch_add(1, Ordering::Relaxed);
         let block = std::process::id().wrapping_mul(11).wrapping_add(search) % BLOCKS;
-        let first = u16::try_from(FIRST + block * BLOCK).expect("it is below 32,000");
+        let first = u16::try_from(FIRST + block * BLOCK).expect("port should be below 32,000");
         let ports = std::array::from_fn(|which| {
             let client = first + 2 * which as u16;
             let peer = client + 1;
@@ -381,7 +384,7 @@ fn free_ports() -> io::Result<[Ports; SEATS]> {
     Err(refused)
 }
 
-/// Returns a random number from the seed that the standard library gives its hash maps.
+/// Returns a random number derived from the standard library's hash map seed.
 pub(super) fn random() -> u64 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(std::process::id())
@@ -395,12 +398,12 @@ mod tests {
     fn a_directory_used_before_keeps_its_ports() {
         let dir = std::env::temp_dir().join(format!("little-raft-ports-{}", std::process::id()));
         let program = Path::new("unused");
-        let first = Replicas::new(program, &dir, &[]).expect("the directory can be made");
-        let again = Replicas::new(program, &dir, &[]).expect("the directory is there");
+        let first = Replicas::new(program, &dir, &[]).expect("directory should be created");
+        let again = Replicas::new(program, &dir, &[]).expect("directory should be reusable");
         assert_eq!(first.serve_flags(2), again.serve_flags(2));
-        fs::write(dir.join("ports"), "20000 x\n").expect("it can be written");
-        let error = Replicas::new(program, &dir, &[]).expect_err("it isn't ours");
-        assert!(error.to_string().contains("not what the demo wrote"));
+        fs::write(dir.join("ports"), "20000 x\n").expect("ports file should be writable");
+        let error = Replicas::new(program, &dir, &[]).expect_err("ports file should be rejected");
+        assert!(error.to_string().contains("not a valid ports file"));
         drop(fs::remove_dir_all(&dir));
     }
 }

@@ -1,9 +1,9 @@
-//! The output of the tour: lines that stay, and below them, in a terminal, a table that is redrawn.
+//! The demo's terminal output: scrolling text above a live status table.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
 
-/// Standard output, or standard error if standard output is used for something else.
+/// The demo's output, which goes to standard output unless that is reserved for JSON.
 pub struct Screen {
     to_stderr: bool,
     live: bool,
@@ -19,7 +19,8 @@ struct Drawn {
 }
 
 impl Screen {
-    /// Creates a screen. It uses standard error if standard output is used for something else.
+    /// Creates a screen that writes to standard error if `to_stderr` is set, and to standard output
+    /// otherwise.
     pub fn new(to_stderr: bool) -> Self {
         let live = if to_stderr {
             io::stderr().is_terminal()
@@ -33,12 +34,12 @@ impl Screen {
         }
     }
 
-    /// Returns whether the output is a terminal, so that a table can be redrawn.
+    /// Returns `true` if the output is a terminal, in which the table can be redrawn.
     pub fn is_live(&self) -> bool {
         self.live
     }
 
-    /// Adds lines that stay.
+    /// Prints text above the table.
     pub fn say(&self, text: &str) {
         let mut drawn = self.drawn.lock().unwrap_or_else(PoisonError::into_inner);
         let text = if self.live {
@@ -53,7 +54,7 @@ impl Screen {
         ));
     }
 
-    /// Draws the table in the place of the previous one.
+    /// Replaces the table.
     pub fn draw(&self, table: &str) {
         if !self.live {
             return;
@@ -72,13 +73,14 @@ impl Screen {
             .footer = text.into();
     }
 
-    /// Leaves the table where it is, and never redraws it.
+    /// Leaves the table on the screen and stops redrawing it.
     pub fn close(&self) {
         *self.drawn.lock().unwrap_or_else(PoisonError::into_inner) = Drawn::default();
     }
 
     fn write(&self, text: &str) {
-        // A failed write must not end the demo and leave the replicas running.
+        // Ignore errors, because a failed write must not abort the demo and leave the replicas
+        // running.
         drop(if self.to_stderr {
             io::stderr().write_all(text.as_bytes())
         } else {
@@ -115,7 +117,7 @@ pub fn dim(text: &str) -> String {
     format!("\x1b[2m{text}\x1b[0m")
 }
 
-/// Returns the text without bold and dim, for files.
+/// Strips the bold and dim escape codes, for output that is not a terminal.
 fn plain(text: &str) -> String {
     ["\x1b[1m", "\x1b[2m", "\x1b[0m"]
         .iter()
@@ -132,7 +134,7 @@ mod tests {
             table: "\na\nb\n".into(),
             ..Drawn::default()
         };
-        assert_eq!(erase(&mut drawn), "", "nothing stands there yet");
+        assert_eq!(erase(&mut drawn), "", "nothing has been drawn yet");
         assert_eq!(redraw(&mut drawn), "\na\nb\n");
         assert_eq!(erase(&mut drawn), "\x1b[3A\r\x1b[J");
         assert_eq!(plain(&bold("a")), "a");

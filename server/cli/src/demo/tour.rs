@@ -1,4 +1,4 @@
-//! The steps of the tour. Each does something to the replicas, measures it, and checks a guarantee.
+//! The steps of the tour. Each step performs an action, measures it and checks a guarantee.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use super::watch::Stage;
 use super::words::{count, last_words, ms};
 use super::writer::{Pace, SHORT_PATIENCE, Writer};
 
-/// Time after which a step has failed. It is long enough for a slow machine.
+/// The timeout for a step, which is generous enough for slow hosts.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 const LANES: usize = 8;
@@ -22,7 +22,7 @@ const WRITING: Duration = Duration::from_secs(2);
 const GOING_ON: Duration = Duration::from_secs(1);
 const READ_ROUNDS: usize = 50;
 
-/// The measured figures.
+/// The measurements taken during the tour.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Figures {
     /// The number of writes.
@@ -31,33 +31,33 @@ pub struct Figures {
     pub acknowledged: usize,
     /// The number of acknowledged writes that were lost.
     pub lost: usize,
-    /// The time from SIGKILL of the leader to the next acknowledged write.
+    /// The time from killing the leader to the next acknowledged write.
     pub failover: Option<Duration>,
-    /// The time from the start of a process until the replica has as much as the leader.
+    /// The time from restarting a replica until it has caught up with the leader.
     pub catch_up: Option<Duration>,
-    /// The number of reads that had to see a write acknowledged before them, and did.
+    /// The number of reads that returned a previously acknowledged write.
     pub linearizable_reads: usize,
-    /// The time from an empty disk to a fourth voter.
+    /// The time for a fourth replica with an empty disk to become a voter.
     pub join: Option<Duration>,
-    /// The time from a lost disk to a new voter in its place.
+    /// The time to replace a failed replica with a new voter.
     pub replace: Option<Duration>,
-    /// The time from the request for a transfer to the new leader.
+    /// The duration of the leadership transfer.
     pub transfer: Option<Duration>,
 }
 
-/// The tour under way.
+/// A running tour.
 pub struct Tour {
     pub(super) stage: Arc<Stage>,
     prefix: String,
     step: usize,
-    /// The figures measured so far.
+    /// The measurements taken so far.
     pub figures: Figures,
 }
 
 pub(super) type Held = Result<(), DemoError>;
 
 impl Tour {
-    /// Creates a tour. It writes keys that begin with `prefix`, which nobody else uses.
+    /// Creates a tour that writes keys under `prefix`, which must not be in use.
     pub fn new(stage: Arc<Stage>, prefix: &str) -> Self {
         Self {
             stage,
@@ -67,10 +67,10 @@ impl Tour {
         }
     }
 
-    /// Runs all steps, or only the first.
+    /// Runs all steps if `is_whole` is set, and otherwise only the initial election.
     ///
     /// # Errors
-    /// If a step fails or a guarantee is broken.
+    /// Returns an error if a step fails or a guarantee is violated.
     pub async fn play(&mut self, is_whole: bool) -> Held {
         self.elect().await?;
         if !is_whole {
@@ -87,15 +87,16 @@ impl Tour {
     }
 
     async fn elect(&mut self) -> Held {
-        self.heading("Elect");
+        self.heading("Elect a leader");
         let begun = Instant::now();
         for which in 0..COUNT {
             self.start(which)?;
         }
         let (leader, term) = self.all_follow().await?;
         self.tell(&format!(
-            "Replica {} leads in term {term}, {} after the start: a majority (two of three) voted for it.\n\
-             Each replica votes once a term and flushes its vote to disk first, so a term never has two leaders.",
+            "Replica {} was elected leader for term {term} by a majority (two of three), {} after \
+             startup.\nEach replica votes once per term and syncs its vote to disk first, so a \
+             term never has two leaders.",
             leader + 1,
             ms(begun.elapsed()),
         ))
@@ -115,8 +116,9 @@ impl Tour {
         let written = self.write_for(WRITING).await?;
         let median = self.stage.writer().as_ref().map(Writer::median_latency);
         self.tell(&format!(
-            "{LANES} clients write through all three replicas: {} writes acknowledged in {} s, half of them within {}.\n\
-             Acknowledged means: flushed to the disks of two replicas at least. They write on in the background.",
+            "{LANES} clients wrote through all three replicas: {} writes acknowledged in {} s, \
+             median latency {}.\nA write is acknowledged once it is synced to disk on two \
+             replicas. Writes continue in the background.",
             count(written),
             WRITING.as_secs(),
             ms(median.unwrap_or_default()),
@@ -139,9 +141,9 @@ impl Tour {
         self.figures.linearizable_reads = latencies.len();
         latencies.sort_unstable();
         self.tell(&format!(
-            "{READ_ROUNDS} times one replica took a write and then all three were asked: all {} reads saw it, half of \
-             them within {}.\nBefore it answers, a replica makes sure with the leader that it knows all that was \
-             acknowledged.",
+            "After each of {READ_ROUNDS} writes, all three replicas were queried. All {} reads \
+             saw the write, median latency {}.\nReads are linearizable: a replica first confirms \
+             with the leader that it has every acknowledged write.",
             latencies.len(),
             ms(latencies[latencies.len() / 2]),
         ))
@@ -164,8 +166,9 @@ impl Tour {
             })
             .await?;
         self.tell(&format!(
-            "SIGKILL to replica {}, which led, in the midst of writes. {} later the next write was acknowledged:\n\
-             replica {} leads now, in term {term}. Only a replica that has all acknowledged writes can win.",
+            "The leader, replica {}, was killed under load (SIGKILL). The next write was \
+             acknowledged {} later.\nReplica {} is the leader for term {term}. Only a replica \
+             with every acknowledged write can be elected.",
             victim + 1,
             bold(&ms(failover)),
             leader + 1,
@@ -175,10 +178,10 @@ impl Tour {
     }
 
     async fn go_on(&mut self, victim: usize) -> Held {
-        self.heading("Go on");
+        self.heading("Continue with two replicas");
         let written = self.write_for(GOING_ON).await?;
         self.tell(&format!(
-            "Two of three are a majority: {} more writes in {} s without replica {}.",
+            "Two of three replicas still form a quorum: {} more writes in {} s without replica {}.",
             count(written),
             GOING_ON.as_secs(),
             victim + 1,
@@ -188,7 +191,7 @@ impl Tour {
     }
 
     async fn restart(&mut self, victim: usize) -> Held {
-        self.heading("Restart it");
+        self.heading("Restart the killed replica");
         let begun = Instant::now();
         self.start(victim)?;
         self.until("the restarted replica to catch up", async || {
@@ -198,8 +201,8 @@ impl Tour {
         let catch_up = begun.elapsed();
         self.figures.catch_up = Some(catch_up);
         self.tell(&format!(
-            "Replica {} reads its own log, takes what it missed from the leader, and has caught up {} after its\n\
-             process began, while writes go on.",
+            "Replica {} replayed its log, received the missing entries from the leader, and \
+             caught up {} after\nstartup. Writes continued throughout.",
             victim + 1,
             bold(&ms(catch_up)),
         ))
@@ -217,8 +220,9 @@ impl Tour {
         let acknowledged = self.acknowledged_since(begun).await?;
         let (leader, term) = self.all_follow().await?;
         self.tell(&format!(
-            "SIGKILL to all, in the midst of writes: nobody is left who remembers, except the disks.\n\
-             Started again, they have elected replica {} in term {term}; the next write was acknowledged after {}.",
+            "All replicas were killed under load (SIGKILL), leaving only the data on disk.\nAfter \
+             a restart, they elected replica {} in term {term}. The next write was acknowledged \
+             after {}.",
             leader + 1,
             bold(&ms(acknowledged - begun)),
         ))
@@ -227,10 +231,10 @@ impl Tour {
     }
 
     async fn prove(&mut self) -> Held {
-        self.heading("Prove that nothing was lost");
+        self.heading("Verify that no write was lost");
         let writer = self.stage.writer().take();
         let ledger = writer
-            .expect("it writes since the second step")
+            .expect("writer should be running")
             .stop()
             .await;
         self.figures.writes = ledger.writes();
@@ -240,7 +244,7 @@ impl Tour {
         self.figures.lost = verdict.lost.len();
         if !verdict.is_clean() {
             return Err(self.broken(format!(
-                "the replicas don't have what was written: {verdict:?}"
+                "the replicas do not match the recorded writes: {verdict:?}"
             )));
         }
         self.tell(&self.proof(&ledger, ledger.unknown_found(&replicas[0])))
@@ -252,32 +256,33 @@ impl Tour {
         let mut text = format!(
             "All {} acknowledged writes were read back from each replica: {}.\n",
             count(ledger.acknowledged()),
-            bold("none is lost, none was applied twice"),
+            bold("none was lost or applied twice"),
         );
         text += &match ledger.unknown() {
-            0 => "Every write was answered.".to_owned(),
+            0 => "Every write received a response.".to_owned(),
             unknown => format!(
-                "{unknown} got no answer, as whoever took them was killed: {took_effect} took effect, once, and on all \
-                 three."
+                "{unknown} writes got no response because their replica was killed. Of these, \
+                 {took_effect} were applied, exactly once on every replica."
             ),
         };
         text
     }
 
-    /// Reads all keys of the three initial members at one revision: a write without an answer may still take effect.
+    /// Reads all keys from the three initial members at the same revision, because a write with an
+    /// unknown outcome may still take effect.
     async fn read_all(&self) -> Result<Vec<Vec<KeyValue>>, DemoError> {
         let (mut replicas, mut revision) = (Vec::new(), None);
         for client in &self.stage.clients[..COUNT] {
             let prefix = self.write_prefix();
             let ask = async || client.get_all(&prefix, revision).await.ok();
-            let (at, found) = self.until("all keys of a replica", ask).await?;
+            let (at, found) = self.until("a replica to return all keys", ask).await?;
             revision = Some(at);
             replicas.push(found);
         }
         Ok(replicas)
     }
 
-    /// Writes one key, and repeats that until a write is acknowledged.
+    /// Writes a new key, retrying until a write is acknowledged, and returns that key.
     async fn write_one(&self, round: usize) -> Result<String, DemoError> {
         let client = &self.stage.clients[round % COUNT];
         let mut attempt = 0;
@@ -292,7 +297,7 @@ impl Tour {
         .await
     }
 
-    /// Reads a key whose write was acknowledged, and returns how long that took.
+    /// Reads a key whose write was acknowledged, and returns the latency.
     async fn read_one(&self, which: usize, key: &str) -> Result<Duration, DemoError> {
         let client = &self.stage.clients[which];
         let (found, latency) = self
@@ -305,7 +310,8 @@ impl Tour {
         match found {
             Some(kv) if kv.value == value_of(key).as_bytes() => Ok(latency),
             found => Err(self.broken(format!(
-                "replica {} was asked for {key} after its write was acknowledged, and answered {found:?}",
+                "stale read: replica {} returned {found:?} for {key} after the write was \
+                 acknowledged",
                 which + 1
             ))),
         }
@@ -333,7 +339,7 @@ impl Tour {
             .stage
             .writer()
             .as_ref()
-            .expect("it writes since the second step")
+            .expect("writer should be running")
             .acknowledged_since(since);
         match tokio::time::timeout(PATIENCE, receiver).await {
             Ok(Ok(at)) => Ok(at),
@@ -361,9 +367,9 @@ impl Tour {
             .await
     }
 
-    /// Waits until all three initial members name the same leader.
+    /// Waits until all three initial members report the same leader.
     pub(super) async fn all_follow(&self) -> Result<(usize, u64), DemoError> {
-        self.until("all three to follow one leader", async || {
+        self.until("all three replicas to agree on a leader", async || {
             let statuses = self.stage.statuses().await;
             let named: Vec<(u64, u64)> = statuses
                 .iter()
@@ -447,7 +453,7 @@ impl Tour {
             .say(&bold(&format!("\n{}. {text}", self.step)));
     }
 
-    /// Prints a step's text. Without a terminal, the table of the replicas follows.
+    /// Prints the text of a step, followed by the status table if the output is not a terminal.
     pub(super) async fn tell(&self, text: &str) {
         self.stage.screen.say(text);
         if !self.stage.screen.is_live() {

@@ -1,4 +1,4 @@
-//! The table with the state of the replicas, which is updated regularly.
+//! The demo's shared state and live status table.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,17 +15,16 @@ use super::writer::Writer;
 const INTERVAL: Duration = Duration::from_millis(250);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The state shared by the tour, the table and the keys.
+/// The state shared by the tour, the status table and the user controls.
 pub struct Stage {
-    /// The processes.
     replicas: Mutex<Replicas>,
     /// The connections to the replicas.
     pub clients: Vec<Client>,
-    /// The output.
+    /// The terminal output.
     pub screen: Screen,
-    /// Whether the user may do something to the replicas.
+    /// Whether user controls are enabled.
     pub is_free: AtomicBool,
-    /// The user's deeds on the page, for its timeline.
+    /// Actions performed in the dashboard, to be shown in its timeline.
     pub deeds: Mutex<Vec<PageEvent>>,
     writer: Mutex<Option<Writer>>,
     rates: Mutex<Rates>,
@@ -39,7 +38,7 @@ struct Rates {
 }
 
 impl Stage {
-    /// Creates the shared state. The call needs a tokio runtime around it.
+    /// Creates the shared state. Must be called within a tokio runtime.
     pub fn new(replicas: Replicas, screen: Screen) -> Arc<Self> {
         let client = |which| Client::new(&replicas.client_address(which));
         Arc::new(Self {
@@ -53,12 +52,12 @@ impl Stage {
         })
     }
 
-    /// Returns the processes.
+    /// Locks and returns the replica processes.
     pub fn replicas(&self) -> MutexGuard<'_, Replicas> {
         lock(&self.replicas)
     }
 
-    /// Returns the replicas that run and reach each other. One that is cut off can only wait.
+    /// Returns the replicas that are running and not partitioned.
     pub fn reachable(&self) -> Vec<usize> {
         let mut replicas = self.replicas();
         let mut runs =
@@ -66,12 +65,12 @@ impl Stage {
         (0..SEATS).filter(|&which| runs(which)).collect()
     }
 
-    /// Returns the writer, whose writes the table counts.
+    /// Locks and returns the background writer.
     pub fn writer(&self) -> MutexGuard<'_, Option<Writer>> {
         lock(&self.writer)
     }
 
-    /// Asks all replicas at once for their status. A replica that doesn't answer has `None`.
+    /// Queries the status of all replicas concurrently. Replicas that do not respond yield `None`.
     pub async fn statuses(&self) -> [Option<StatusResponse>; SEATS] {
         let asked = self.clients.iter().cloned();
         let asked: Vec<_> = asked
@@ -84,12 +83,12 @@ impl Stage {
         statuses
     }
 
-    /// Returns the leader and its term: the replica that says that it leads, in the highest term.
+    /// Returns the replica that claims leadership in the highest term, and that term.
     pub async fn leader(&self) -> Option<(usize, u64)> {
         leader(&self.statuses().await)
     }
 
-    /// Redraws the table regularly, until this future is dropped.
+    /// Redraws the table periodically until the future is dropped.
     pub async fn watch(self: Arc<Self>) {
         loop {
             let table = self.table().await;
@@ -98,7 +97,7 @@ impl Stage {
         }
     }
 
-    /// Returns the table with the current state of the replicas.
+    /// Renders the status table.
     pub async fn table(&self) -> String {
         let statuses = self.statuses().await;
         let leader = leader(&statuses).map(|(which, _)| which);
@@ -156,10 +155,10 @@ fn word(state: State, answers: bool, leads: bool) -> &'static str {
     match state {
         State::Down => "down",
         State::Paused => "paused",
-        State::Ended(_) => "ended",
-        State::Running if !answers => "starts",
-        State::Running if leads => "leads",
-        State::Running => "follows",
+        State::Ended(_) => "exited",
+        State::Running if !answers => "starting",
+        State::Running if leads => "leader",
+        State::Running => "follower",
     }
 }
 

@@ -1,10 +1,10 @@
-//! Formats figures and paths for people.
+//! Formatting helpers for numbers and paths.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Returns a time like `1.4 ms` or `734 ms`.
+/// Formats a duration, such as `1.4 ms` or `734 ms`.
 pub fn ms(time: Duration) -> String {
     let ms = time.as_secs_f64() * 1e3;
     if ms < 10.0 {
@@ -14,7 +14,7 @@ pub fn ms(time: Duration) -> String {
     }
 }
 
-/// Returns a number like `12,345`.
+/// Formats a number with thousands separators, such as `12,345`.
 pub fn count(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -32,10 +32,11 @@ pub fn last_words(log: &Path) -> String {
     let text = fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let line = text.lines().rev().find(|line| !line.trim().is_empty());
-    line.unwrap_or("it said nothing").trim().into()
+    line.unwrap_or("the log is empty").trim().into()
 }
 
-/// Returns the shortest path by which a program can be called from here.
+/// Returns `path` relative to the current directory if possible, in a form that a shell can
+/// execute.
 pub fn shortest(path: &Path) -> PathBuf {
     let here = std::env::current_dir();
     let short = here

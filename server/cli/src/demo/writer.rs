@@ -1,4 +1,4 @@
-//! A stream of writes in the background, with a record of their outcomes.
+//! A background write workload that records the outcome of each write.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,28 +11,29 @@ use super::client::{Client, Outcome};
 use super::ledger::{Ledger, value_of};
 use super::replicas::{COUNT, SEATS};
 
-/// Time after which an attempt is given up, while replicas and leaders are being killed.
+/// A short write timeout for use while replicas are being killed.
 pub const SHORT_PATIENCE: Duration = Duration::from_millis(300);
-/// The most time that an attempt gets on a slow machine.
+/// The limit up to which the write timeout grows on a slow host.
 const LAST_PATIENCE: Duration = Duration::from_secs(5);
-/// The number of writes after which a lane changes to another replica. So a restarted replica gets its share.
+/// The number of writes after which a lane switches replicas, so that a restarted replica receives
+/// traffic again.
 const STAY: u64 = 50;
-/// Time between a failure and the next attempt at another replica.
+/// The backoff after a failed write, before trying another replica.
 const AFTER_FAILURE: Duration = Duration::from_millis(10);
 
-/// The pace of writes.
+/// The parameters of the workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// The number of writes under way at a time.
+    /// The number of concurrent writers (lanes).
     pub lanes: usize,
-    /// The pause of a lane after each write.
+    /// The delay after each write in a lane.
     pub pause: Duration,
-    /// Time after which an attempt is given up. A slow machine gets more.
+    /// The initial write timeout, which doubles after each write that times out.
     pub patience: Duration,
 }
 
-/// Writes until it is stopped. Every write has a key of its own and is tried once: a failure is recorded, and not
-/// repeated.
+/// Writes continuously until stopped. Each write uses a unique key and is attempted once; failures
+/// are recorded, not retried.
 #[derive(Debug)]
 pub struct Writer {
     shared: Arc<Shared>,
@@ -42,7 +43,7 @@ pub struct Writer {
 #[derive(Debug)]
 struct Shared {
     clients: Vec<Client>,
-    /// One bit for each client: whether it is used for writes.
+    /// A bit mask of the clients that are enabled for writes.
     used: AtomicU64,
     prefix: String,
     pause: Duration,
@@ -60,7 +61,7 @@ struct Record {
     waiting: Vec<Waiting>,
 }
 
-/// A caller that waits for the first acknowledged write that began at `since` or later.
+/// A caller waiting for the first acknowledged write that started at or after `since`.
 #[derive(Debug)]
 struct Waiting {
     since: Instant,
@@ -68,7 +69,7 @@ struct Waiting {
 }
 
 impl Writer {
-    /// Starts to write keys that begin with `prefix`. All initial members get an equal share.
+    /// Starts writing keys under `prefix`, spread evenly across the initial members.
     pub fn start(clients: &[Client], prefix: &str, pace: Pace) -> Self {
         let shared = Arc::new(Shared {
             clients: clients.to_vec(),
@@ -86,7 +87,7 @@ impl Writer {
         Self { shared, lanes }
     }
 
-    /// Begins or ends the use of this replica for writes.
+    /// Enables or disables writes through a replica.
     pub fn use_or_not(&self, which: usize, used: bool) {
         let bit = 1 << which;
         match used {
@@ -95,8 +96,8 @@ impl Writer {
         };
     }
 
-    /// Returns a receiver of the time at which the first write that began at `since` or later was acknowledged.
-    /// `since` must not be much older than this call: writes acknowledged before the call don't count.
+    /// Returns a receiver for the acknowledgment time of the first write that started at or after
+    /// `since`. Writes acknowledged before this call are ignored, so `since` should be recent.
     pub fn acknowledged_since(&self, since: Instant) -> oneshot::Receiver<Instant> {
         let (sender, receiver) = oneshot::channel();
         self.shared.record().waiting.push(Waiting { since, sender });
@@ -118,18 +119,18 @@ impl Writer {
             .unwrap_or_default()
     }
 
-    /// Waits for the writes under way, and returns the record of all writes.
+    /// Stops the workload, waits for in-flight writes and returns the ledger.
     pub async fn stop(self) -> Ledger {
         self.shared.stopping.store(true, Ordering::Relaxed);
         for lane in self.lanes {
-            lane.await.expect("a lane doesn't panic");
+            lane.await.expect("writer task should not panic");
         }
         std::mem::take(&mut self.shared.record().ledger)
     }
 }
 
 impl Shared {
-    /// Returns the next replica that is used for writes, or `at` if there is no other.
+    /// Returns the next replica that is enabled for writes, or `at` if there is no other.
     fn after(&self, at: usize) -> usize {
         let (count, used) = (self.clients.len(), self.used.load(Ordering::Relaxed));
         let others = (1..count).map(|step| (at + step) % count);
@@ -152,14 +153,14 @@ impl Shared {
         record.latencies.push(now - begun);
         for index in (0..record.waiting.len()).rev() {
             if record.waiting[index].since <= begun {
-                // This fails if the caller no longer waits.
+                // The caller may have dropped the receiver.
                 let _ = record.waiting.swap_remove(index).sender.send(now);
             }
         }
     }
 }
 
-/// Runs one lane: one write after the other, and at another replica after each failure.
+/// Runs one lane, which writes sequentially and switches replicas after each failure.
 async fn write(shared: Arc<Shared>, mut at: usize) {
     let (mut patience, mut stayed) = (shared.patience, 0_u64);
     while !shared.stopping.load(Ordering::Relaxed) {

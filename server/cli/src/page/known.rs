@@ -1,4 +1,4 @@
-//! All that is known of a group, from what its members know of themselves.
+//! The cluster state, assembled from each member's reports about itself.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,27 +8,29 @@ use little_raft_page::frame::{Condition, Frame, PageEvent, Part, Replica, State}
 
 use super::members::{News, Said};
 
-/// A member that says nothing for so long doesn't answer. Each says something ten times a second.
+/// The time without a report after which a member is considered unresponsive. Members report ten
+/// times per second.
 const SILENCE: Duration = Duration::from_millis(2500);
 
-/// A group, as far as its members have told.
+/// The cluster state as last reported by its members.
 #[derive(Default)]
 pub struct Known {
     replicas: BTreeMap<String, Last>,
     events: Vec<PageEvent>,
 }
 
-/// The last that a replica has said.
+/// The latest report from a replica.
 #[derive(Default)]
 struct Last {
     replica: Replica,
     heard: Option<Instant>,
-    /// The start of its process, and the time of what it said. After a new connection, it says again what it has said.
+    /// The incarnation number and timestamp of the report, used to skip reports that are resent
+    /// after a reconnect.
     said: (u64, f64),
 }
 
 impl Known {
-    /// Takes in what is new.
+    /// Applies an update.
     pub fn learn(&mut self, news: News) {
         match news {
             News::Said(_, said) => said.into_iter().for_each(|said| self.hear(said)),
@@ -41,7 +43,7 @@ impl Known {
         }
     }
 
-    /// Takes in what a member has said of itself.
+    /// Records a member's report.
     pub fn hear(&mut self, Said { frame, start }: Said) {
         for replica in frame.replicas {
             let last = self.replicas.entry(replica.id.clone()).or_default();
@@ -56,7 +58,7 @@ impl Known {
         }
     }
 
-    /// Takes in who belongs to the group.
+    /// Updates the membership.
     fn list(&mut self, members: &[Member]) {
         for member in members {
             let id = id(member.id);
@@ -82,7 +84,7 @@ impl Known {
         }
     }
 
-    /// Returns the group as it is at this time.
+    /// Returns the current cluster state as a frame with the timestamp `time`.
     pub fn frame(&mut self, time: f64) -> Frame {
         let replicas = self.replicas.values().map(|last| self.shown(last));
         let mut replicas: Vec<Replica> = replicas.collect();
@@ -99,7 +101,7 @@ impl Known {
         let mut replica = last.replica.clone();
         if !last.is_heard() {
             replica.condition = Condition::Silent;
-            // A witness publishes no URL. What is known of it comes from the leader.
+            // A witness has no client URL, so its state is taken from the leader's report.
             if replica.part == Part::Witness
                 && let Some(flushed) = self.flushed_at(&replica.id)
             {
@@ -111,7 +113,7 @@ impl Known {
         replica
     }
 
-    /// Returns how far a follower's log is durable, if it answers its leader.
+    /// Returns a follower's last durable index, if the follower is responding to the leader.
     fn flushed_at(&self, id: &str) -> Option<u64> {
         let leaders = self.replicas.values().filter(|last| last.is_heard());
         let leaders = leaders.filter(|last| last.replica.state == State::Leader);
@@ -126,7 +128,7 @@ impl Last {
     }
 }
 
-/// Returns a member's id as texts have it.
+/// Formats a member ID in the same way as log messages.
 fn id(id: u64) -> String {
     match u32::try_from(id) {
         Ok(short) => short.to_string(),
@@ -163,11 +165,11 @@ mod tests {
         known.hear(said("1", 10.0, 1, 7));
         known.hear(said("1", 20.0, 2, 7));
         assert_eq!(known.frame(20.0).events.len(), 2);
-        // It was connected again.
+        // After a reconnect, the member resends an old report.
         known.hear(said("1", 10.0, 1, 7));
         let frame = known.frame(30.0);
         assert_eq!((frame.events.len(), frame.replicas[0].term), (0, 2));
-        // It was started again, and its clock was set back.
+        // After a restart, the member's clock has gone backwards.
         known.hear(said("1", 5.0, 3, 8));
         let frame = known.frame(40.0);
         assert_eq!((frame.events.len(), frame.replicas[0].term), (1, 3));

@@ -1,4 +1,4 @@
-//! Connections to all members, each with a stream of what that member knows of itself.
+//! Discovers the members and streams each member's reports about its own state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,46 +17,46 @@ use crate::client::credentials::Connected;
 use crate::client::endpoints::{Endpoints, Kind};
 use crate::client::{ClientError, Connection};
 
-/// Time between two looks at who belongs to the group.
+/// The interval between member list requests.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
-/// Time until a member that was lost is asked again.
+/// The backoff before reconnecting to a member.
 const PAUSE: Duration = Duration::from_millis(300);
-/// Time that a member has to answer.
+/// The timeout for a request to a member.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The largest past that a member may tell: a thousand moments with a few kilobytes each.
+/// The maximum size of a member's history, which holds a thousand frames of a few kilobytes each.
 const PAST_BYTES_MAX: usize = 64 << 20;
-/// News that may wait. Members wait then, too.
+/// The capacity of the update queue. When it is full, backpressure applies to the members' streams.
 const UNREAD_MAX: usize = 64;
 
-/// Says how to reach servers at these URLs.
+/// A function that returns the connection options for a list of URLs.
 pub type Connect = Arc<dyn Fn(Vec<String>) -> Connection + Send + Sync>;
 
-/// Something new.
+/// An update about the cluster.
 pub enum News {
-    /// A member has said this of itself. At first it says all that it remembers.
+    /// Reports from the member with this ID. The first batch contains its retained history.
     Said(u64, Vec<Said>),
-    /// The member with this id can't be reached.
+    /// The member with this ID is unreachable.
     Lost(u64),
-    /// These belong to the group.
+    /// The current member list.
     Members(Vec<Member>),
 }
 
-/// A member's word on itself at a moment.
+/// A member's report of its own state at one point in time.
 pub struct Said {
-    /// The moment, with one replica.
+    /// A frame that contains only this member.
     pub frame: Frame,
-    /// Names the start of the member's process.
+    /// The incarnation number of the member's process.
     pub start: u64,
 }
 
-/// The members, which are asked until this is dropped.
+/// A subscription to all members, which ends on drop.
 pub struct Members {
     news: Receiver<News>,
     _asking: JoinSet<()>,
 }
 
 impl Members {
-    /// Asks all members of the group to which these endpoints belong.
+    /// Subscribes to all members of the cluster that `endpoints` belong to.
     pub fn ask(endpoints: Vec<String>, connect: Connect) -> Self {
         let (tell, news) = channel(UNREAD_MAX);
         let mut asking = JoinSet::new();
@@ -67,20 +67,21 @@ impl Members {
         }
     }
 
-    /// Waits for news.
+    /// Waits for the next update.
     pub async fn next(&mut self) -> News {
         let news = self.news.recv().await;
-        news.expect("it is told for as long as it is asked")
+        news.expect("sender task should outlive the receiver")
     }
 }
 
-/// Asks who belongs to the group, again and again, and listens to each of them.
+/// Polls the member list and keeps one report stream open to each member.
 async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<News>) {
     let mut listening = JoinSet::new();
     let mut known = BTreeMap::<u64, (Vec<String>, AbortHandle)>::new();
     let mut asked = None;
     loop {
-        // At first, any list is better than none. Later, a member without a leader may have an old one.
+        // Accept a stale list at first. Afterwards, require a linearizable read, because a member
+        // without a leader may be out of date.
         let must_be_new = !known.is_empty();
         if asked.is_none() {
             asked = ask_first(&endpoints, &connect).await.ok();
@@ -117,7 +118,7 @@ async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<News>
     }
 }
 
-/// Connects to the first of these servers.
+/// Connects to the first of `endpoints`.
 async fn ask_first(
     endpoints: &[String],
     connect: &Connect,
@@ -128,7 +129,7 @@ async fn ask_first(
     Ok((endpoints, server))
 }
 
-/// Returns who belongs to the group.
+/// Returns the member list.
 async fn list(
     (endpoints, server): &(Endpoints, Connected),
     linearizable: bool,
@@ -139,10 +140,10 @@ async fn list(
     Ok(answer.await?.into_inner().members)
 }
 
-/// Listens to one member for ever.
+/// Streams reports from one member, reconnecting as needed.
 async fn listen(id: u64, urls: Vec<String>, connect: Connect, tell: Sender<News>) {
     while !tell.is_closed() {
-        // A member that can't be reached is asked again, and is silent meanwhile.
+        // On failure, report the member as unreachable and retry.
         let _ = listen_once(id, &connect(urls.clone()), &tell).await;
         let _ = tell.send(News::Lost(id)).await;
         tokio::time::sleep(PAUSE).await;
@@ -161,7 +162,7 @@ async fn listen_once(
     while let Some(view) = views.message().await? {
         let said = read(&view);
         let said =
-            said.map_err(|error| Status::internal(format!("a view can't be read: {error}")))?;
+            said.map_err(|error| Status::internal(format!("cannot decode view: {error}")))?;
         if tell.send(News::Said(id, said)).await.is_err() {
             break;
         }

@@ -1,4 +1,4 @@
-//! The page that shows a running group. It asks each member what that knows of itself.
+//! Collects the state of a running cluster from its members, for display in the dashboard.
 
 mod known;
 mod members;
@@ -18,14 +18,15 @@ use crate::client::Connection;
 use known::Known;
 use members::{Members, News, Said};
 
-/// Time between two moments.
+/// The interval between frames.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Time that the members have at first to say what has happened, so that it can be put in order.
+/// How long to wait at startup for the members' histories, so that they can be merged in time
+/// order.
 const PAST_TIMEOUT: Duration = Duration::from_secs(3);
-/// The moments that are kept for pages that are opened later.
+/// The number of frames retained for browsers that connect later.
 const PAST_MAX: usize = 5000;
 
-/// Follows a group until it is dropped.
+/// A subscription to a cluster's state, which ends on drop.
 pub struct Followed {
     moments: Arc<Moments>,
     has_past: watch::Receiver<bool>,
@@ -38,8 +39,10 @@ impl Drop for Followed {
     }
 }
 
-/// Follows the group to which the servers at these URLs belong. `connect` says how to reach others, each time anew: a user's token may end.
-/// `retouch` changes each moment before it is shown.
+/// Starts following the cluster that `endpoints` belong to.
+///
+/// `connect` is called for every new connection, because the user's token may expire. `retouch` can
+/// modify each frame before it is published.
 pub fn follow(
     endpoints: Vec<String>,
     connect: impl Fn(Vec<String>) -> Connection + Send + Sync + 'static,
@@ -57,9 +60,10 @@ pub fn follow(
 }
 
 impl Followed {
-    /// Returns what has happened, and then the group, moment by moment.
+    /// Returns a stream of the retained frames followed by live frames.
     pub async fn watch(&self) -> impl Stream<Item = Arc<Frame>> + Send + use<> {
-        // The past comes at once, and is more than a watcher may leave unread.
+        // Wait until the history is loaded, because it arrives in one burst that would overflow a
+        // subscriber's buffer.
         drop(self.has_past.clone().wait_for(|loaded| *loaded).await);
         let (past, now) = self.moments.watch();
         stream::iter(past).chain(now)
@@ -82,7 +86,7 @@ async fn tell(
         moments.tell(frame);
     };
     for said in past(&mut members, &mut known).await {
-        // The clocks of members differ. All that comes later must have later times.
+        // Member clocks may be ahead, so cap the time to keep later frames in order.
         let time = said.frame.time.min(now());
         known.hear(said);
         tell(&mut known, time);
@@ -98,7 +102,7 @@ async fn tell(
     }
 }
 
-/// Returns what the members remember, in the order of time.
+/// Returns the members' retained reports, sorted by time.
 async fn past(members: &mut Members, known: &mut Known) -> Vec<Said> {
     let deadline = Instant::now() + PAST_TIMEOUT;
     let mut past = Vec::new();

@@ -1,4 +1,4 @@
-//! Drives a running cluster with the crate `etcd-client`. The arguments are the endpoints.
+//! Tests a running cluster with the `etcd-client` crate. The arguments are the endpoints.
 
 use std::time::Duration;
 
@@ -22,12 +22,13 @@ async fn main() -> Result<(), Error> {
     };
     tokio::time::timeout(Duration::from_secs(100), story)
         .await
-        .expect("it takes less than 100 s")?;
-    println!("etcd-client: all answers as wanted");
+        .expect("test should finish within 100 s")?;
+    println!("etcd-client: all checks passed");
     Ok(())
 }
 
-/// A client of the endpoints that answer. One that knows a dead endpoint sends it a part of the requests, and they fail.
+/// Connects to the live endpoints only, because the client would balance some requests onto a dead
+/// one.
 async fn connect_to_living(endpoints: &[String]) -> Result<Client, Error> {
     let mut living = Vec::new();
     for endpoint in endpoints {
@@ -41,7 +42,7 @@ async fn connect_to_living(endpoints: &[String]) -> Result<Client, Error> {
 
 async fn keys_and_transactions(mut client: Client) -> Result<(), Error> {
     let first = client.put("fruit/apple", "red", None).await?;
-    let first = first.header().expect("a header").revision();
+    let first = first.header().expect("response should have a header").revision();
     client.put("fruit/banana", "yellow", None).await?;
     client.put("fruit/apple", "green", None).await?;
 
@@ -82,13 +83,14 @@ async fn keys_and_transactions(mut client: Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Counts until another leader has taken over, and twenty further. The key's version numbers the events.
+/// Increments a counter until a new leader is elected, and 20 more times. The key's version numbers
+/// the events.
 async fn watch_through_killed_leader(
     mut client: Client,
     endpoints: &[String],
 ) -> Result<(), Error> {
     let before = client.delete("rust/counter", None).await?;
-    let before = before.header().expect("a header").clone();
+    let before = before.header().expect("response should have a header").clone();
     let (versions, mut seen) = tokio::sync::mpsc::unbounded_channel();
     let watching = tokio::spawn(send_versions(
         client.clone(),
@@ -98,9 +100,9 @@ async fn watch_through_killed_leader(
     println!("waiting for another leader");
     let mut further = 0;
     while further < 20 {
-        // A put that failed may have been carried out. Then it is an event, too.
+        // A failed put may still have been applied, in which case it also produces an event.
         if let Ok(put) = client.put("rust/counter", further.to_string(), None).await
-            && put.header().expect("a header").raft_term() > before.raft_term()
+            && put.header().expect("response should have a header").raft_term() > before.raft_term()
         {
             further += 1;
         }
@@ -112,15 +114,15 @@ async fn watch_through_killed_leader(
         assert_eq!(
             seen.recv().await,
             Some(version),
-            "events come once and in order"
+            "events should arrive exactly once and in order"
         );
     }
     watching.abort();
-    println!("ok a watch lives through a killed leader");
+    println!("ok a watch survives leader failover");
     Ok(())
 }
 
-/// Watches the counter from this revision on. Where the stream breaks, another one goes on after the last event.
+/// Watches the counter from `revision`, resuming after the last event if the stream breaks.
 async fn send_versions(
     mut client: Client,
     mut revision: i64,
@@ -134,14 +136,15 @@ async fn send_versions(
         };
         while let Ok(Some(answer)) = stream.message().await {
             for counter in answer.events().iter().filter_map(|event| event.kv()) {
-                versions.send(counter.version()).expect("someone counts");
+                versions.send(counter.version()).expect("receiver should be alive");
                 revision = counter.mod_revision() + 1;
             }
         }
     }
 }
 
-/// Three count together, reading and then writing: without a lock they would lose steps. The lock is the server's.
+/// Three clients increment a counter with a read and a write, which would lose updates without the
+/// server's lock service.
 async fn one_holds_the_lock(mut client: Client) -> Result<(), Error> {
     client.put("rust/total", "0", None).await?;
     let mut all = tokio::task::JoinSet::new();
@@ -156,7 +159,7 @@ async fn one_holds_the_lock(mut client: Client) -> Result<(), Error> {
                 let total: u32 = client.get("rust/total", None).await?.kvs()[0]
                     .value_str()?
                     .parse()
-                    .expect("a number");
+                    .expect("total should be a number");
                 client
                     .put("rust/total", (total + 1).to_string(), None)
                     .await?;
@@ -172,11 +175,11 @@ async fn one_holds_the_lock(mut client: Client) -> Result<(), Error> {
         client.get("rust/total", None).await?.kvs()[0].value_str()?,
         "9"
     );
-    println!("ok one of several holds the lock");
+    println!("ok the lock is exclusive");
     Ok(())
 }
 
-/// The election is the server's.
+/// Uses the server's election service.
 async fn next_candidate_leads(mut client: Client) -> Result<(), Error> {
     let lease = client.lease_grant(30, None).await?.id();
     let next_lease = client.lease_grant(30, None).await?.id();
@@ -185,16 +188,16 @@ async fn next_candidate_leads(mut client: Client) -> Result<(), Error> {
     let second =
         tokio::spawn(async move { other.campaign("rust/election", "second", next_lease).await });
     let leader = client.leader("rust/election").await?;
-    assert_eq!(leader.kv().expect("a leader").value_str()?, "first");
-    let first = first.leader().expect("a key").clone();
+    assert_eq!(leader.kv().expect("election should have a leader").value_str()?, "first");
+    let first = first.leader().expect("campaign should return a leader key").clone();
     client
         .resign(Some(ResignOptions::new().with_leader(first)))
         .await?;
-    second.await.expect("no panic")?;
+    second.await.expect("task should not panic")?;
     let leader = client.leader("rust/election").await?;
-    assert_eq!(leader.kv().expect("a leader").value_str()?, "second");
+    assert_eq!(leader.kv().expect("election should have a leader").value_str()?, "second");
     client.lease_revoke(next_lease).await?;
-    println!("ok the next candidate leads");
+    println!("ok the next candidate is elected");
     Ok(())
 }
 
@@ -211,7 +214,7 @@ async fn lease_keeps_key(mut client: Client) -> Result<(), Error> {
     for _ in 0..8 {
         keeper.keep_alive().await?;
         assert_eq!(
-            answers.message().await?.expect("an answer").ttl(),
+            answers.message().await?.expect("keep-alive should get a response").ttl(),
             lease.ttl()
         );
         sleep(Duration::from_secs(1)).await;
@@ -220,6 +223,6 @@ async fn lease_keeps_key(mut client: Client) -> Result<(), Error> {
     while client.get("rust/session", None).await?.count() > 0 {
         sleep(Duration::from_millis(100)).await;
     }
-    println!("ok a lease keeps a key alive, and lets it go");
+    println!("ok a key is deleted only when its lease expires");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The Auth service: users, their roles, and the roles' rights.
+//! The Auth service: users, roles and permissions.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
@@ -48,7 +48,7 @@ impl Auth for Api {
         Ok(Response::new(AuthStatusResponse {
             header,
             enabled: auth.enabled,
-            // etcd counts from 1.
+            // etcd's auth revision starts at 1.
             auth_revision: auth.revision + 1,
         }))
     }
@@ -102,7 +102,7 @@ impl Auth for Api {
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
     }
 
-    /// Returns the roles of a user. Each user may see its own.
+    /// Returns a user's roles. Non-root users may query only themselves.
     async fn user_get(
         &self,
         request: Request<AuthUserGetRequest>,
@@ -128,7 +128,7 @@ impl Auth for Api {
         Ok(Response::new(AuthUserListResponse { header, users }))
     }
 
-    /// Returns the rights of a role. Each user may see those of its own roles.
+    /// Returns a role's permissions. Non-root users may query only their own roles.
     async fn role_get(
         &self,
         request: Request<AuthRoleGetRequest>,
@@ -223,16 +223,17 @@ impl Auth for Api {
     }
 }
 
-/// bcrypt ignores further bytes of a password.
+/// bcrypt ignores any bytes beyond this length.
 const PASSWORD_BYTES_MAX: usize = 72;
-/// The hash of a password that nobody has.
+/// A dummy hash that is verified in place of a missing one.
 const NOBODYS_HASH: &str = "$2b$10$CCCCCCCCCCCCCCCCCCCCC.mCQOkz4YgPIL04W6k.EvFi2dHVhh5US";
 
 impl Api {
-    /// Returns whether this is the user's password. If so, the connection is no longer anonymous.
+    /// Verifies a user's password and, on success, marks the connection as authenticated.
     ///
     /// # Errors
-    /// If the server stops.
+    ///
+    /// Returns an error if the server is shutting down.
     pub(crate) async fn log_in(
         &self,
         connection: &Connection,
@@ -241,7 +242,8 @@ impl Api {
         password: String,
     ) -> Result<bool, Status> {
         let hash = auth.user(name).map(|user| user.password_hash.clone());
-        // The same time passes for a name that doesn't exist.
+        // Verify a dummy hash for unknown users, so that timing does not reveal whether a user
+        // exists.
         let hash = hash.filter(|hash| !hash.is_empty());
         let (exists, hash) = (hash.is_some(), hash.unwrap_or_else(|| NOBODYS_HASH.into()));
         let verify = move || bcrypt::verify(password, &hash).unwrap_or(false);
@@ -252,7 +254,7 @@ impl Api {
         Ok(is_user)
     }
 
-    /// Carries out a command about users, roles or rights.
+    /// Proposes a command that changes users, roles or permissions.
     async fn manage<T>(
         &self,
         request: Request<T>,
@@ -264,14 +266,15 @@ impl Api {
         Ok(Some(self.header(self.reader.revision())))
     }
 
-    /// Returns the message of a request once this replica knows all users and roles.
+    /// Waits until this member's auth state is up to date, then returns a header and the request
+    /// message.
     async fn look<T>(&self, request: Request<T>) -> Result<(Option<ResponseHeader>, T), Status> {
         let message = self.admit(request)?;
         self.node.barrier().await?;
         Ok((Some(self.header(self.reader.revision())), message))
     }
 
-    /// Returns the hash of a password. The log and the store never have the password itself.
+    /// Hashes a password, so that it never reaches the log or the store in plaintext.
     async fn hashed(&self, origin: Origin, password: String) -> Result<String, Status> {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
@@ -283,11 +286,11 @@ impl Api {
     }
 }
 
-/// Returns a hash that a client has made itself, and sent in base64. If it is empty, no password is right.
+/// Decodes a base64 password hash computed by the client. An empty hash matches no password.
 fn given_hash(encoded: &str) -> Result<String, Status> {
     let hash = BASE64_STANDARD.decode(encoded).ok();
     let hash = hash.and_then(|hash| String::from_utf8(hash).ok());
-    hash.ok_or_else(|| Status::invalid_argument("etcdserver: the hashed password is no base64"))
+    hash.ok_or_else(|| Status::invalid_argument("etcdserver: the hashed password is not valid base64"))
 }
 
 fn everything() -> Permission {
@@ -302,7 +305,7 @@ fn everything() -> Permission {
 mod tests {
     use super::*;
 
-    /// With a text that is no hash, the answer would come at once, and tell that there is no such user.
+    /// An invalid hash would be rejected immediately, revealing that the user does not exist.
     #[test]
     fn the_hash_for_unknown_users_takes_as_long_as_any_other() {
         let is_right = bcrypt::verify("", NOBODYS_HASH);

@@ -1,4 +1,4 @@
-//! A backup of the store as a stream. It is made while it is sent.
+//! Streams a backup of the store, generating it on the fly.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -16,20 +16,22 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use crate::backup::file;
 use crate::store::StoreView;
 
-/// The stream that a client receives.
+/// The stream of backup chunks.
 pub type Pieces = ReceiverStream<Result<SnapshotResponse, Status>>;
 
-/// The most backups that are made at once. Each takes a thread, and reads of other clients need threads, too.
+/// The maximum number of concurrent backups. Each occupies a blocking thread, which other clients'
+/// reads also need.
 pub const BACKUPS_MAX: usize = 4;
-/// Time that a client has to take a piece. A backup that nobody reads would keep its thread, and all deleted data, for
-/// ever.
+/// How long a client may take to accept a chunk. Without a timeout, an unread backup would hold its
+/// thread and pin deleted data indefinitely.
 pub const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
 const PIECE_BYTES: usize = 64 << 10;
-/// The number of pieces that are made before the client has taken the first.
+/// The number of chunks buffered ahead of the client.
 const PIECES_AHEAD: usize = 4;
 
-/// Makes the backup on a thread of its own, which ends when the client has received it, has disconnected, or reads
-/// nothing for the time `patience`. `place` is one of [`BACKUPS_MAX`].
+/// Generates a backup on a blocking thread. The thread ends when the client has received the
+/// backup, disconnects, or reads nothing for `patience`. `place` is one of the [`BACKUPS_MAX`]
+/// permits.
 pub fn pieces(
     mut view: StoreView,
     header: ResponseHeader,
@@ -37,9 +39,10 @@ pub fn pieces(
     patience: Duration,
 ) -> Pieces {
     let (pieces, receiver) = channel(PIECES_AHEAD + 1);
-    // There is always room for an error. Without it, the client would take half a backup for a whole one.
+    // Reserve a slot for an error, so that the client cannot mistake a partial backup for a
+    // complete one.
     let last = pieces.clone().try_reserve_owned();
-    let last = last.expect("the channel is new");
+    let last = last.expect("new channel should have capacity");
     tokio::task::spawn_blocking(move || {
         if let Err(error) = send(&mut view, header, &pieces, patience) {
             last.send(Err(unreadable(error)));
@@ -49,10 +52,10 @@ pub fn pieces(
     ReceiverStream::new(receiver)
 }
 
-/// Returns the status for stored data that can't be read or is damaged.
+/// Returns the status for stored data that is unreadable or corrupt.
 pub fn unreadable(error: io::Error) -> Status {
-    tracing::error!(%error, "the store can't be copied");
-    Status::internal(format!("the store can't be copied: {error}"))
+    tracing::error!(%error, "cannot back up the store");
+    Status::internal(format!("cannot back up the store: {error}"))
 }
 
 type Piece = Result<SnapshotResponse, Status>;
@@ -71,13 +74,14 @@ fn send(
         buffer: BytesMut::with_capacity(PIECE_BYTES),
     };
     file::write(view, &mut out)?;
-    // This piece isn't empty: no backup ends at a multiple of a piece.
+    // The last chunk is never empty, because a backup's size is never a multiple of the chunk size.
     out.send(0)
 }
 
-/// Cuts the written bytes into pieces.
+/// A writer that splits its input into chunks.
 struct Cut<'a> {
-    /// About how many bytes are left, and at least one until the last piece: some clients stop at zero.
+    /// An estimate of the remaining bytes. It stays above zero until the last chunk, because some
+    /// clients stop at zero.
     left: u64,
     header: ResponseHeader,
     pieces: &'a Sender<Piece>,
@@ -135,7 +139,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_backup_that_nobody_reads_ends_and_doesnt_look_whole() {
-        let mut store = Store::in_memory().expect("memory doesn't fail");
+        let mut store = Store::in_memory().expect("in-memory store should not fail");
         let put = encode(Kind::Put(PutRequest {
             key: "key".into(),
             value: vec![b'x'; 2 * PIECES_AHEAD * PIECE_BYTES].into(),
@@ -143,12 +147,12 @@ mod tests {
         }));
         let position = Position::new(1, 1);
         let stored = store.execute(position, 0, &put);
-        stored.expect("there is room");
+        stored.expect("put should succeed");
         let committed = store.commit(position, &LibraryState::default());
-        committed.expect("memory doesn't fail");
-        let view = store.reader().view().expect("memory doesn't fail");
+        committed.expect("in-memory store should not fail");
+        let view = store.reader().view().expect("in-memory store should not fail");
         let places = Arc::new(Semaphore::new(1));
-        let place = places.clone().acquire_owned().await.expect("it is open");
+        let place = places.clone().acquire_owned().await.expect("semaphore should be open");
         let unread = pieces(
             view,
             ResponseHeader::default(),
@@ -156,7 +160,7 @@ mod tests {
             Duration::from_millis(10),
         );
         let free = timeout(Duration::from_secs(20), places.acquire()).await;
-        drop(free.expect("it has ended").expect("it is open"));
+        drop(free.expect("backup should release its permit").expect("semaphore should be open"));
         let read: Vec<Piece> = unread.collect().await;
         assert!(read.last().is_some_and(Result::is_err), "{}", read.len());
     }

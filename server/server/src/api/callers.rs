@@ -1,4 +1,5 @@
-//! The callers of methods. While rights count, a method that isn't listed here is for root alone.
+//! Authenticates callers and authorizes them per method. With authentication enabled, any method
+//! not listed here requires the root role.
 
 use std::sync::{Arc, OnceLock};
 
@@ -14,14 +15,14 @@ use crate::port::connections::Connection;
 use crate::status::refused;
 use crate::store::{AuthRefusal, Wanted};
 
-/// The callers that a method is for.
+/// The callers that may use a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OpenTo {
-    /// Everybody.
+    /// Any client, including unauthenticated ones.
     All,
-    /// Every user. The store checks the rights to keys.
+    /// Any authenticated user. The store checks key permissions.
     Users,
-    /// Users with the role root.
+    /// Users with the root role.
     Root,
 }
 
@@ -33,7 +34,8 @@ fn open(path: &str) -> OpenTo {
         ("etcdserverpb.Auth", "Authenticate" | "AuthStatus") | ("grpc.health.v1.Health", _) => {
             OpenTo::All
         }
-        // The rights of each watch are checked when it begins: its stream may have been open for days.
+        // Permissions are checked when each watch is created, because the stream may have been open
+        // for days.
         ("etcdserverpb.Watch", _) => OpenTo::All,
         ("etcdserverpb.KV", "Compact") => OpenTo::Root,
         ("etcdserverpb.KV" | "etcdserverpb.Lease", _)
@@ -47,28 +49,30 @@ fn open(path: &str) -> OpenTo {
     }
 }
 
-/// Returns whether a method is for root, and needs a leader. The methods of `Maintenance` are about one member, and also work without a majority.
+/// Returns whether a method requires the root role and a leader. `Maintenance` methods are
+/// excluded, because they concern a single member and work without a quorum.
 pub(super) fn manages_cluster(path: &str) -> bool {
     open(path) == OpenTo::Root && !path.starts_with("/etcdserverpb.Maintenance/")
 }
 
-/// Returns the caller of a request. It has no name while rights don't count.
+/// Returns the caller of a request. The user name is empty while authentication is disabled.
 pub fn caller<T>(request: &tonic::Request<T>) -> Caller {
     let caller = request.extensions().get::<Caller>();
     caller.cloned().unwrap_or_default()
 }
 
-/// A client's proof of its user's name.
+/// A client's credentials.
 pub struct Credentials {
     token: Option<HeaderValue>,
-    /// The content of the token, once it has counted. A stream may be open for longer than its token counts.
+    /// The token's claims, cached after verification because a stream may outlive its token.
     claims: OnceLock<Claims>,
-    /// The common name of the connection's certificate. It counts if there is no token, and only with --client-cert-auth.
+    /// The common name in the client certificate. Used only with `--client-cert-auth` and if there
+    /// is no token.
     common_name: Option<Arc<str>>,
 }
 
 impl Credentials {
-    /// Returns the credentials in the headers and extensions of a request.
+    /// Extracts the credentials from a request's headers and extensions.
     pub fn of(headers: &HeaderMap, extensions: &Extensions) -> Self {
         let connection = extensions.get::<Connection>();
         let token = headers.get("token").or(headers.get(AUTHORIZATION));
@@ -81,24 +85,27 @@ impl Credentials {
 }
 
 impl Api {
-    /// Checks that the caller has the role root, for what only a part of a method's requests needs.
+    /// Checks that the caller has the root role. Used by methods that require it only for some
+    /// requests.
     ///
     /// # Errors
-    /// If it doesn't have the role.
+    ///
+    /// Returns an error if the caller lacks the role.
     pub(super) fn check_root(&self, caller: &Caller) -> Result<(), Status> {
         let auth = self.reader.auth();
         let rights = auth.rights(caller);
         rights.and_then(|granted| granted.root()).map_err(refused)
     }
 
-    /// Returns the caller of a request.
+    /// Authenticates the caller of a request.
     ///
     /// # Errors
-    /// If it has no right to the method.
+    ///
+    /// Returns an error if the caller is not authorized to use the method.
     pub(super) fn identify(&self, request: &Parts) -> Result<Caller, Status> {
         let auth = self.reader.auth();
         let open = open(request.uri.path());
-        // Whoever logs in again may still send the old token.
+        // A client that is logging in again may still send its old token.
         if !auth.enabled || open == OpenTo::All {
             return Ok(Caller::default());
         }
@@ -111,7 +118,8 @@ impl Api {
         Ok(caller)
     }
 
-    /// Ends the anonymity of a connection if this request proves a user, or if the cluster has no users.
+    /// Marks the connection as authenticated if this request has valid credentials or
+    /// authentication is disabled.
     pub(super) fn note_login(&self, request: &Parts) {
         let login = &Connection::of(&request.extensions).login;
         if !login.is_anonymous() {
@@ -128,7 +136,7 @@ impl Api {
     fn caller(&self, auth: &Auth, credentials: &Credentials) -> Result<Caller, Status> {
         let token = credentials.token.as_ref();
         let token = token.map(|value| value.to_str().unwrap_or_default());
-        // Clients for HTTP put this before it.
+        // HTTP clients add this prefix.
         match token.map(|value| value.strip_prefix("Bearer ").unwrap_or(value)) {
             None | Some("") => {
                 let name = credentials.common_name.as_deref();
@@ -150,10 +158,12 @@ impl Api {
         }
     }
 
-    /// Checks the right to watch a range, as users and roles are now.
+    /// Checks the permission to watch a range against the current auth state.
     ///
     /// # Errors
-    /// If the credentials no longer count, or their user may not read all of the range.
+    ///
+    /// Returns an error if the credentials are no longer valid or the user may not read the entire
+    /// range.
     pub fn permit_watch(&self, credentials: &Credentials, wanted: &Wanted) -> Result<(), Status> {
         let auth = self.reader.auth();
         if !auth.enabled {

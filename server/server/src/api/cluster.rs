@@ -1,4 +1,4 @@
-//! The Cluster service: it lists the members and changes them.
+//! The Cluster service, which lists and changes the membership.
 
 use little_raft::cluster::{Member as GroupMember, MemberChange, ReplicaId, Role};
 use little_raft::status::Status as ReplicaStatus;
@@ -19,9 +19,9 @@ use crate::status;
 
 #[tonic::async_trait]
 impl Cluster for Api {
-    /// Answers once the addition is committed, as etcd does: the new member is started only afterwards. Here every
-    /// new member joins as a learner. A future voter is promoted once it has caught up, so no addition can cost the
-    /// group its majority.
+    /// Responds as soon as the addition is committed, as etcd does, because the new member is
+    /// started only afterwards. Unlike in etcd, every new member joins as a learner and a future
+    /// voter is promoted once it has caught up, so adding a member cannot cause a loss of quorum.
     async fn member_add(
         &self,
         request: Request<MemberAddRequest>,
@@ -47,10 +47,11 @@ impl Cluster for Api {
         }
         let change = MemberChange::new().remove(id);
         let left = self.node.change_members(change).await?;
-        tracing::info!(%id, "a member was removed");
+        tracing::info!(%id, "removed member");
         Ok(Response::new(MemberRemoveResponse {
             header: self.header_of_members(),
-            // If this replica was removed, it is still in its own last list of members.
+            // A removed replica still appears in its own last member list, so use the list returned
+            // by the change.
             members: self.listed(&left.members),
         }))
     }
@@ -109,7 +110,7 @@ impl Cluster for Api {
 pub(super) enum Part {
     Voter,
     Learner,
-    /// A witness with this name, which it can't publish itself.
+    /// A witness and its name, which it cannot publish itself.
     Witness(String),
 }
 
@@ -142,7 +143,7 @@ impl Api {
         };
         self.begin_as(id, name).await?;
         self.node.change_members(change.once_committed()).await?;
-        tracing::info!(%id, peer = peer.url, "a member was added");
+        tracing::info!(%id, peer = peer.url, "added member");
         let members = self.members();
         let added = members.iter().find(|member| member.id == id.0);
         Ok(MemberAddResponse {
@@ -155,8 +156,9 @@ impl Api {
         })
     }
 
-    /// Returns the URL of a member. Under TLS it may also begin with `http://`, as in etcd: the member speaks TLS all the same.
-    /// Without TLS, `https://` would promise too much.
+    /// Validates a member's peer URL. As in etcd, `http://` is accepted when peer TLS is enabled,
+    /// and TLS is used regardless. `https://` is rejected when peer TLS is disabled, because it
+    /// would be misleading.
     fn peer_url(&self, urls: &[String]) -> Result<PeerUrl, Status> {
         let [url] = urls else {
             return Err(status::bad_member_urls());
@@ -170,19 +172,19 @@ impl Api {
         }
     }
 
-    /// Returns a status that includes every change that was answered before the call.
+    /// Returns a status that reflects every change acknowledged before the call.
     async fn fresh_status(&self) -> Result<ReplicaStatus, Status> {
         self.node.barrier().await?;
         Ok(self.node.status())
     }
 
-    /// Returns a header without a revision: member changes take none, as in etcd.
+    /// Returns a header with revision 0, as etcd does for membership changes.
     fn header_of_members(&self) -> Option<little_raft_api::etcdserverpb::ResponseHeader> {
         Some(self.header(0))
     }
 
-    /// Sets the attributes of a new member. It may have the id of an earlier member. Then it hasn't started yet,
-    /// whatever is known of the earlier one.
+    /// Resets the attributes of a new member. It may reuse the ID of a former member, whose
+    /// attributes must not make it appear started.
     async fn begin_as(&self, id: ReplicaId, name: &str) -> Result<(), Status> {
         if name.is_empty() && !self.is_started(id.0) {
             return Ok(());
@@ -217,7 +219,7 @@ fn refuse_used(
     }
 }
 
-/// Checks whether a member is a learner that won't become a voter by itself.
+/// Returns whether a member is a learner that will not be promoted automatically.
 fn only_learns(member: &GroupMember) -> bool {
     member.role == Some(Role::Learner) && !member.promote_when_caught_up
 }

@@ -1,8 +1,9 @@
-//! The first look at each request: it is a call of gRPC, a request of HTTP, or one of a web page that may not ask.
+//! Routes each request to gRPC or HTTP, and rejects cross-origin requests that are not allowed.
 //!
-//! Any web page can make a browser send requests to this server, with the browser's certificate and from inside the operator's
-//! network. The browser names that page in the header `Origin`. A page can also give its own host name this server's address (DNS
-//! rebinding), and then read without that header. The header `Host` has that name.
+//! Any website can make a browser send requests to this server, with the browser's client
+//! certificate and from inside the operator's network. The `Origin` header identifies such
+//! requests. A website can also point its own host name at this server (DNS rebinding) and then
+//! read responses without sending `Origin`. The `Host` header reveals that case.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,19 +19,19 @@ use crate::config::{Access, Config, Content};
 use crate::port::connections::Connection;
 use crate::port::http::is_grpc;
 
-/// All answers of a server. A port has some of them.
+/// All of the server's routers. Each port serves a subset.
 pub struct Routers {
-    /// The services.
+    /// The gRPC services.
     pub grpc: Router,
     /// The JSON gateway to the services.
     pub gateway: Router,
-    /// The pages about this server, and the answer for unknown paths.
+    /// The monitoring endpoints, and the fallback for unknown paths.
     pub pages: Router,
-    /// The page that shows the group.
-    pub group: Router,
+    /// The dashboard.
+    pub dashboard: Router,
 }
 
-/// The answers and restrictions of one port.
+/// The routers and access restrictions of one port.
 struct Dispatcher {
     content: Content,
     grpc: Router,
@@ -41,7 +42,7 @@ struct Dispatcher {
 }
 
 impl Routers {
-    /// Returns the router for a port with this content.
+    /// Returns the router for a port that serves `content`.
     pub fn at(&self, content: Content, config: &Config) -> Router {
         let pages = self.pages.clone();
         let http = match content {
@@ -49,7 +50,7 @@ impl Routers {
                 pages.merge(self.gateway.clone())
             }
             Content::All | Content::Http | Content::Metrics => pages,
-            Content::Page => self.group.clone(),
+            Content::Page => self.dashboard.clone(),
             Content::Grpc => Router::new().fallback(only_grpc),
         };
         let listened = config.client_ports.iter();
@@ -68,7 +69,7 @@ impl Routers {
 }
 
 async fn only_grpc() -> Response {
-    let text = "this port has only gRPC: HTTP is at --listen-client-http-urls\n";
+    let text = "this port serves only gRPC; HTTP is served on --listen-client-http-urls\n";
     (StatusCode::NOT_FOUND, text).into_response()
 }
 
@@ -76,7 +77,8 @@ async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> 
     let origin = request.headers().get(header::ORIGIN).cloned();
     let page = origin.as_ref().map(|value| value.to_str().unwrap_or_default());
     if matches!(dispatcher.content, Content::All | Content::Grpc) && is_grpc(&request) {
-        // `*` is not enough here: the name in a browser's certificate may stand for a user.
+        // `*` is not sufficient here, because a browser's client certificate may authenticate a
+        // user.
         return match page.is_none_or(|page| dispatcher.access.origins.names(page)) {
             true => call(&dispatcher.grpc, request).await,
             false => foreign_page(),
@@ -91,7 +93,7 @@ async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> 
         return foreign_page();
     }
     let mut response = match *request.method() {
-        // Browsers ask so whether a page may send its request.
+        // CORS preflight request.
         Method::OPTIONS => StatusCode::OK.into_response(),
         _ => call(&dispatcher.http, request).await,
     };
@@ -102,7 +104,7 @@ async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> 
 impl Dispatcher {
     fn allows_host(&self, request: &Request) -> bool {
         let connection = request.extensions().get::<Connection>();
-        // A browser refuses a certificate that is for another name.
+        // TLS prevents DNS rebinding, because a browser rejects a certificate for a different name.
         if connection.is_some_and(|connection| connection.is_tls) {
             return true;
         }
@@ -110,30 +112,31 @@ impl Dispatcher {
         let host = authority.as_ref().map_or("", |authority| authority.host());
         let (host, listed) = (host.trim_matches(['[', ']']), &self.access.hosts);
         match self.content {
-            // As in etcd: probes and collectors ask by any address.
+            // As in etcd, probes and scrapers may use any address.
             Content::Metrics => true,
             _ if listed.is_given() => listed.allows(host),
-            // Browsers always name a host.
+            // Browsers always send a `Host` header.
             Content::Page => !request.headers().contains_key(header::HOST) || self.is_own(host),
             _ => true,
         }
     }
 
-    /// Returns whether no attacker can have given this host the server's address.
+    /// Returns whether `host` is safe from DNS rebinding: an IP address or one of this member's own
+    /// names.
     fn is_own(&self, host: &str) -> bool {
         let mut own = self.own_hosts.iter();
         host.parse::<IpAddr>().is_ok() || own.any(|name| name.eq_ignore_ascii_case(host))
     }
 
-    /// Returns whether a web page may ask. Only the port of the page that shows the group has scripts of its own. Elsewhere, a page
-    /// with the port's own name has got that name by DNS rebinding.
+    /// Returns whether requests from `origin` are allowed. Only the dashboard port serves scripts,
+    /// so on any other port a same-origin request must be the result of DNS rebinding.
     fn allows_page(&self, origin: &str, request: &Request) -> bool {
         let is_same = |own: Authority| origin.split_once("://").is_some_and(|parts| own == parts.1);
         let is_own = self.content == Content::Page && authority(request).is_some_and(is_same);
         is_own || self.access.origins.allows(origin)
     }
 
-    /// Lets the scripts of a web page that may ask read the answer.
+    /// Adds the CORS headers that let an allowed origin read the response.
     fn share(&self, response: &mut Response, origin: Option<HeaderValue>) {
         let all = HeaderValue::from_static("*");
         let all = self.access.origins.names("*").then_some(all);
@@ -150,7 +153,7 @@ impl Dispatcher {
     }
 }
 
-/// Returns the host and port by which the client has asked. HTTP/2 has them in the URI.
+/// Returns the host and port that the client requested. HTTP/2 carries them in the URI.
 fn authority(request: &Request) -> Option<Authority> {
     let header = || {
         request
@@ -165,7 +168,7 @@ fn authority(request: &Request) -> Option<Authority> {
 }
 
 fn foreign_page() -> Response {
-    let text = "this web page may not ask: add its origin to --cors\n";
+    let text = "this origin is not allowed; add it to --cors\n";
     (StatusCode::FORBIDDEN, text).into_response()
 }
 

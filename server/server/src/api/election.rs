@@ -23,7 +23,8 @@ use crate::status::refused;
 use crate::store::Wanted;
 use crate::watch::Follow;
 
-/// The service. Its streams outlive the call that opens them, and clients may give up while they wait.
+/// The Election service. Its streams outlive the requests that open them, and clients may cancel
+/// while waiting.
 pub struct Elections(pub Arc<Api>);
 
 #[tonic::async_trait]
@@ -41,7 +42,7 @@ impl Election for Elections {
             rev: place.created,
             lease: place.lease,
         };
-        // Whoever campaigns again may have another value now.
+        // A client that campaigns again may have a new value.
         if place.before.as_ref().is_some_and(|previous| previous.value != value) {
             self.0.proclaim(&caller, &leader, value).await?;
         }
@@ -121,11 +122,11 @@ impl Election for Elections {
     }
 }
 
-/// An observer that can't be served any more has got its last answer.
+/// An uninhabited type, because observing ends only with an error.
 enum Never {}
 
 impl Api {
-    /// Changes the value of a client that still has its key.
+    /// Updates a candidate's value, provided that its key still exists.
     async fn proclaim(
         &self,
         caller: &Caller,
@@ -151,7 +152,7 @@ impl Api {
         }
     }
 
-    /// Sends each leader, and each of its values.
+    /// Streams every change of the leader or its value.
     async fn observe(
         &self,
         name: &[u8],
@@ -169,7 +170,8 @@ impl Api {
             };
             let mut follow = Follow::new(&self.hub, Wanted::key(leader.key.clone()), revision + 1);
             self.show(leader, revision, answers).await;
-            // It ends with the leader's key. If its next event is compacted, another look tells the same.
+            // Follow the leader's key until it is deleted. If the next event has been compacted,
+            // look up the leader again.
             while let Some(events) = follow.next().await? {
                 for kv in events.into_iter().filter_map(|event| event.kv) {
                     if kv.version == 0 {
@@ -192,12 +194,12 @@ impl Api {
             header: Some(self.header(revision)),
             kv: Some(leader),
         };
-        // Without an observer, the caller ends this.
+        // If the observer has disconnected, the caller cancels this future.
         drop(answers.send(Ok(answer)).await);
     }
 }
 
-/// Returns the keys of all who want to lead.
+/// Returns a filter for the keys of all candidates.
 fn queue(name: &[u8]) -> Wanted {
     let oldest = oldest(name);
     Wanted {

@@ -1,5 +1,5 @@
-//! The end of calls that could go on for ever: when the server stops, and when there is no leader, if the client asked for
-//! that.
+//! Terminates long-running requests when the server stops or, if the client requires a leader, when
+//! there is none.
 
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -8,7 +8,8 @@ use tonic::Status;
 use crate::node::Node;
 use crate::status::{no_leader, stopped};
 
-/// The election timeouts without a leader after which calls end. They are as many as in etcd.
+/// The number of election timeouts without a leader after which requests are terminated, as in
+/// etcd.
 const ELECTIONS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,12 +20,12 @@ enum State {
     Stopping,
 }
 
-/// Tells long calls when to end.
+/// Signals long-running requests to terminate.
 #[derive(Debug, Default)]
 pub struct Endings(watch::Sender<State>);
 
 impl Endings {
-    /// Follows the replica until it ends, or until `stopping` is set.
+    /// Monitors the replica until it stops or `stopping` is set.
     pub async fn follow(&self, node: &Node, mut stopping: watch::Receiver<bool>) {
         tokio::select! {
             _ = stopping.wait_for(|stop| *stop) => {}
@@ -46,7 +47,7 @@ impl Endings {
         }
     }
 
-    /// Waits until a call has to end, and returns the reason.
+    /// Waits until a request must terminate and returns the reason.
     pub fn next(&self, needs_leader: bool) -> impl Future<Output = Status> + Send + use<> {
         let mut state = self.0.subscribe();
         async move {

@@ -1,5 +1,5 @@
-//! The health of this replica: `/health`, and the pages `/livez` and `/readyz` with a line for each check, as etcd has them
-//! since 3.5.12; and gRPC's own health service.
+//! Health checks: `/health`, the `/livez` and `/readyz` endpoints that etcd added in 3.5.12, and
+//! the gRPC health service.
 
 use std::fmt::Write;
 use std::pin::Pin;
@@ -26,19 +26,19 @@ use crate::metrics::is_learner;
 use crate::status;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Time after which a health watch looks again, if it has heard of no change.
+/// The polling interval of a health watch when there are no status changes.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// The reasons in etcd's words.
+/// Failure reasons, worded as in etcd.
 const NO_LEADER: &str = "RAFT NO LEADER";
 const NO_SPACE: &str = "ALARM NOSPACE";
-/// The part of a query that asks only for this replica's own health.
+/// The query parameter that restricts the check to this member.
 const LOCALLY: &str = "serializable=true";
-/// The part of a query for which a lack of space doesn't count.
+/// The query parameter that ignores the NOSPACE alarm.
 const EVEN_IF_FULL: &str = "exclude=NOSPACE";
 
-/// The checks of a replica that should be restarted if one fails.
+/// Liveness checks. If one fails, the member should be restarted.
 const LIVEZ: &[Check] = &[Check::SerializableRead];
-/// The checks of a replica that should get no requests if one fails.
+/// Readiness checks. If one fails, the member should not receive requests.
 const READYZ: &[Check] = &[
     Check::DataCorruption,
     Check::SerializableRead,
@@ -64,7 +64,7 @@ impl Check {
         }
     }
 
-    /// Returns why the check fails, if it does.
+    /// Runs the check and returns the reason if it fails.
     async fn failure(self, api: &Api) -> Option<String> {
         match self {
             Self::DataCorruption => api.reader.failure().map(|error| error.to_string()),
@@ -84,7 +84,7 @@ impl Check {
     }
 }
 
-/// Returns the pages.
+/// Returns the health endpoints.
 pub fn pages() -> Router<Arc<Api>> {
     let mut pages = Router::new().route("/health", get(health));
     for (path, checks) in [("/livez", LIVEZ), ("/readyz", READYZ)] {
@@ -115,7 +115,7 @@ async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
                 writeln!(lines, "[-]{name} failed: {reason}")
             }
         };
-        written.expect("a text takes all");
+        written.expect("writing to a string should not fail");
     }
     match is_well {
         false => (StatusCode::SERVICE_UNAVAILABLE, lines).into_response(),
@@ -124,7 +124,7 @@ async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
     }
 }
 
-/// Returns the pages of a witness, which is healthy when it knows a leader.
+/// Returns the health endpoints of a witness, which is healthy if it has a leader.
 pub fn witness_pages() -> Router<Arc<Witness>> {
     let health = |State(witness): State<Arc<Witness>>, uri: Uri| async move {
         let is_well = asks(&uri, LOCALLY) || witness.status().leader.is_some();
@@ -135,7 +135,7 @@ pub fn witness_pages() -> Router<Arc<Witness>> {
             Some(_) => "ok\n".into_response(),
             None => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "[-]leader failed: none is known\n",
+                "[-]leader failed: no leader\n",
             )
                 .into_response(),
         }
@@ -146,13 +146,13 @@ pub fn witness_pages() -> Router<Arc<Witness>> {
         .route("/readyz", get(ready))
 }
 
-/// Returns whether a query has this part.
+/// Returns whether the query contains the pair `asked`.
 fn asks(uri: &Uri, asked: &str) -> bool {
     let query = uri.query().unwrap_or_default();
     query.split('&').any(|part| part == asked)
 }
 
-/// Returns whether a query names this parameter. As in etcd, its value doesn't matter.
+/// Returns whether the query contains the parameter `asked`. As in etcd, its value is ignored.
 fn has_parameter(uri: &Uri, asked: &str) -> bool {
     let query = uri.query().unwrap_or_default();
     let mut names = query.split('&').map(|part| part.split('=').next());
@@ -173,14 +173,14 @@ async fn health(State(api): State<Arc<Api>>, uri: Uri) -> Response {
     health_page(&reason)
 }
 
-/// Returns why the newest data can't be read, if that is so.
+/// Attempts a linearizable read and returns the reason if it fails.
 async fn read_failure(api: &Api) -> Option<String> {
     let fresh = tokio::time::timeout(TIMEOUT, api.node.barrier()).await;
     let failure = fresh.unwrap_or_else(|_| Err(status::timed_out())).err();
     failure.map(|status| status.message().to_owned())
 }
 
-/// Returns the health page. An empty `reason` means healthy.
+/// Builds the `/health` response. An empty `reason` means healthy.
 fn health_page(reason: &str) -> Response {
     let healthy = reason.is_empty();
     let code = match healthy {
@@ -191,8 +191,9 @@ fn health_page(reason: &str) -> Response {
     json_page(code, &page)
 }
 
-/// gRPC's health service. As in etcd, it tells whether the server has begun to serve. That stays so if the leader is lost: this member
-/// still answers what needs none.
+/// The gRPC health service. As in etcd, it reports whether the server has started serving. The
+/// status does not change if the leader is lost, because the member can still serve requests that
+/// need no leader.
 pub struct Serving(pub Arc<Api>);
 
 impl Serving {

@@ -1,4 +1,4 @@
-//! Plain HTTP beside gRPC: pages, the JSON gateway, and an answer for unknown paths.
+//! Plain HTTP routes: monitoring endpoints, the JSON gateway, and the fallback for unknown paths.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::port::connections::Connection;
 use crate::port::unread;
 use crate::work::Queue;
 
-/// Adds the pages, the JSON gateway, and an answer for unknown paths.
+/// Adds the monitoring endpoints, the JSON gateway and the fallbacks to the gRPC router.
 pub fn add(router: Router, api: Arc<Api>) -> Routers {
     let pages = watched_pages(Arc::clone(&api));
     let calls = Calls::new(&api.metrics.calls, api.traces.clone());
@@ -30,7 +30,8 @@ pub fn add(router: Router, api: Arc<Api>) -> Routers {
         api: Arc::clone(&api),
         calls,
     };
-    // The gateway makes other answers of these. Those are held.
+    // The gateway converts these responses to JSON, so the memory permit is held for the JSON
+    // response instead.
     let passed = services
         .clone()
         .layer(from_fn_with_state(way.clone(), pass));
@@ -38,18 +39,19 @@ pub fn add(router: Router, api: Arc<Api>) -> Routers {
         grpc: services.layer(from_fn_with_state(way, pass_and_hold)),
         gateway: gateway::routes(passed, Some(api)).layer(from_fn(hold)),
         pages: pages.layer(from_fn(hold)).fallback(no_page),
-        group: Router::new(),
+        dashboard: Router::new(),
     }
 }
 
-/// The state that each call passes on its way to its method.
+/// The state of the request middleware.
 #[derive(Clone)]
 struct Way {
     api: Arc<Api>,
     calls: Arc<Calls>,
 }
 
-/// Takes a call to its method, and the answer back. All of it is one layer: for each call, a layer copies all below it.
+/// Middleware that measures and authorizes a request. It is a single layer, because each layer
+/// clones all inner layers for every request.
 async fn pass(State(way): State<Way>, request: Request, next: Next) -> Response {
     let Way { api, calls } = way;
     let answer = async |request: Request| {
@@ -72,7 +74,7 @@ async fn pass_and_hold(way: State<Way>, request: Request, next: Next) -> Respons
     unread::hold(pass(way, request, next).await)
 }
 
-/// Returns the pages for those who watch over this server.
+/// Returns the monitoring endpoints.
 fn watched_pages(api: Arc<Api>) -> Router {
     let metrics = metrics_page(|api: &Api| {
         api.metrics.set_archive(&api.archive_status());
@@ -88,7 +90,8 @@ fn watched_pages(api: Arc<Api>) -> Router {
         .with_state(api)
 }
 
-/// Returns the page of metrics. It takes a millisecond to write, and everybody may ask for it. So requests wait for one thread.
+/// Returns the `/metrics` handler. Rendering takes about a millisecond and needs no authentication,
+/// so requests are queued for a single thread.
 fn metrics_page<S: Send + Sync + 'static>(
     source: fn(&S) -> (&Metrics, little_raft::status::Status),
 ) -> MethodRouter<Arc<S>> {
@@ -110,7 +113,8 @@ async fn hold(request: Request, next: Next) -> Response {
     unread::hold(next.run(request).await)
 }
 
-/// Adds the pages of a witness, and the JSON gateway: whoever asks for data hears whom to ask instead.
+/// Adds a witness's monitoring endpoints and JSON gateway. Data requests get an error that refers
+/// to another member.
 pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Routers {
     let asked = Arc::clone(&witness);
     let grpc = router.fallback(|| async move { asked.no_data().into_http::<axum::body::Body>() });
@@ -128,7 +132,7 @@ pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Routers {
         gateway: gateway::routes(grpc.clone(), None),
         grpc,
         pages,
-        group: Router::new(),
+        dashboard: Router::new(),
     }
 }
 
@@ -153,12 +157,12 @@ pub(super) fn json_page(code: StatusCode, page: &serde_json::Value) -> Response 
 
 async fn missing(request: Request) -> Response {
     let method = request.uri().path().trim_start_matches('/');
-    let text = format!("{} is not built yet", method.replace('/', "."));
+    let text = format!("{} is not implemented", method.replace('/', "."));
     Status::unimplemented(text).into_http::<axum::body::Body>()
 }
 
 async fn no_page(request: Request) -> Response {
     let path = request.uri().path();
-    let text = format!("no page {path} here: try /health, /metrics or /version, or speak gRPC\n");
+    let text = format!("{path} not found; try /health, /metrics or /version, or use gRPC\n");
     (StatusCode::NOT_FOUND, text).into_response()
 }

@@ -65,7 +65,7 @@ impl Kv for Api {
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let is_by_key = request.get_ref().sort_target == SortTarget::Key as i32;
         if !is_by_key && store::check_range_stream(request.get_ref()).is_ok() {
-            // The first key is known only when all are sorted.
+            // The first key is known only after all keys have been sorted.
             return Ok(self.range(request).await?.map(range_stream::whole));
         }
         let (connection, caller) = (connection(&request), caller(&request));
@@ -74,7 +74,7 @@ impl Kv for Api {
         if !request.serializable {
             self.node.barrier().await?;
         }
-        // Only one piece of it is in memory. A piece ends with a key of any size.
+        // Only one chunk is in memory at a time, but its last key can be as large as a message.
         let piece_bytes = store::PIECE_BYTES + self.message_bytes_max;
         let permit = connection
             .unread
@@ -101,7 +101,7 @@ impl Kv for Api {
                 let header = self.complete(response.header);
                 Ok(permit.until_read(PutResponse { header, ..response }))
             }
-            (_, answer) => unreachable!("a put answers as one: {answer:?}"),
+            (_, answer) => unreachable!("unexpected response to a put: {answer:?}"),
         }
     }
 
@@ -119,7 +119,7 @@ impl Kv for Api {
                 let header = self.complete(response.header);
                 Ok(permit.until_read(DeleteRangeResponse { header, ..response }))
             }
-            (_, answer) => unreachable!("a deletion answers as one: {answer:?}"),
+            (_, answer) => unreachable!("unexpected response to a deletion: {answer:?}"),
         }
     }
 
@@ -144,7 +144,7 @@ impl Kv for Api {
                 .await?
             {
                 (permit, Answer::Txn(response)) => (permit, response),
-                (_, answer) => unreachable!("a transaction answers as one: {answer:?}"),
+                (_, answer) => unreachable!("unexpected response to a transaction: {answer:?}"),
             }
         };
         let header = self.complete(response.header);
@@ -165,13 +165,14 @@ impl Kv for Api {
                 let header = self.complete(response.header);
                 Ok(Response::new(CompactionResponse { header }))
             }
-            answer => unreachable!("a compaction answers as one: {answer:?}"),
+            answer => unreachable!("unexpected response to a compaction: {answer:?}"),
         }
     }
 }
 
 impl Api {
-    /// Reads an answer once there is memory for as many bytes as `weigh` returns.
+    /// Reserves the number of bytes that `weigh` estimates, waiting if necessary, and then runs
+    /// `read`.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         connection: &Connection,
@@ -190,7 +191,8 @@ impl Api {
                 let bytes = weigh(&reader);
                 let suffices = permit.filter(|permit| permit.suffices(bytes));
                 match suffices.or_else(|| budget_now.try_take(bytes)) {
-                    // The permit is held until the read has ended, even if the client has cancelled it.
+                    // The permit is held until the read finishes, even if the client has canceled
+                    // the request.
                     Some(permit) => Ok(Ok((permit, read(&reader)?))),
                     None => Ok(Err(bytes)),
                 }

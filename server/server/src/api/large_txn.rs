@@ -1,5 +1,6 @@
-//! Transactions with very many operations. A megabyte has room for 100,000 of them. To decode and check them takes far longer than to
-//! send them, so the threads that answer all other clients don't do it.
+//! Offloads transactions with very many operations. One megabyte can hold 100,000 operations, and
+//! decoding and validating them costs far more than sending them, so that work is kept off the
+//! threads that serve other clients.
 
 use std::time::Duration;
 
@@ -19,15 +20,17 @@ use crate::port::connections::Connection;
 use crate::port::unfinished::GRPC_HEADER_BYTES;
 use crate::status::timed_out;
 
-/// The method for transactions.
+/// The path of the `Txn` method.
 pub const PATH: &str = "/etcdserverpb.KV/Txn";
-/// A transaction with more fields is large. A compare is one field, and an operation is two.
+/// A transaction with more fields than this is large. A comparison is one field and an operation is
+/// two.
 const FIELDS_MAX: usize = 2000;
-/// Time that a large transaction may keep its thread. It may wait there for a client that doesn't read.
+/// How long a large transaction may occupy its thread, where it may be blocked by a client that is
+/// not reading.
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Api {
-    /// Answers a transaction. A large one waits for a thread of its own.
+    /// Handles a transaction, queuing it for a blocking thread if it is large.
     pub(super) async fn pass_txn(&self, request: Request, next: Next) -> Result<Response, Status> {
         let origin = Connection::of(request.extensions()).origin;
         let (head, body) = request.into_parts();
@@ -53,7 +56,8 @@ impl Api {
     }
 }
 
-/// Returns whether an encoded transaction has more than [`FIELDS_MAX`] fields. It reads no more than these.
+/// Returns whether an encoded transaction has more than [`FIELDS_MAX`] fields, without scanning
+/// beyond that limit.
 fn is_large(txn: &[u8]) -> bool {
     let mut messages = vec![(Kind::Txn, txn)];
     for _ in 0..=FIELDS_MAX {
@@ -63,21 +67,21 @@ fn is_large(txn: &[u8]) -> bool {
         };
         match next_field(*kind, rest) {
             Ok(nested) => messages.extend(nested),
-            // The decoder stops there, too.
+            // The real decoder fails at the same point.
             Err(_) => return false,
         }
     }
     true
 }
 
-/// The messages that can hold a transaction.
+/// The message types that can contain a nested transaction.
 #[derive(Clone, Copy)]
 enum Kind {
     Txn,
     Operation,
 }
 
-/// Reads one field of a message, and returns its content if that can hold a transaction.
+/// Consumes one field of a message and returns its contents if they can contain a transaction.
 fn next_field<'a>(
     kind: Kind,
     rest: &mut &'a [u8],
@@ -85,7 +89,7 @@ fn next_field<'a>(
     let (tag, wire_type) = decode_key(rest)?;
     let mut content = *rest;
     skip_field(wire_type, tag, rest, DecodeContext::default())?;
-    // The numbers are those of `success`, `failure` and `request_txn` in `rpc.proto`.
+    // The field numbers of `success`, `failure` and `request_txn` in `rpc.proto`.
     let nested = match (kind, tag, wire_type) {
         (Kind::Txn, 2 | 3, WireType::LengthDelimited) => Kind::Operation,
         (Kind::Operation, 4, WireType::LengthDelimited) => Kind::Txn,

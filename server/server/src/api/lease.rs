@@ -21,10 +21,10 @@ use crate::command::command::Kind;
 use crate::status::refused;
 use crate::store::{Answer, LeaseTime, Reader};
 
-/// The most leases for which the leader is asked at once.
+/// The maximum number of leases renewed in one leader query.
 const RENEWED_MAX: usize = 1000;
 
-/// The service. Its streams outlive the call that opens them.
+/// The Lease service. Its streams outlive the requests that open them.
 pub struct Leases(pub Arc<Api>);
 
 #[tonic::async_trait]
@@ -49,7 +49,7 @@ impl Lease for Leases {
                 let header = self.0.complete(response.header);
                 Ok(Response::new(LeaseRevokeResponse { header }))
             }
-            answer => unreachable!("a revocation answers as one: {answer:?}"),
+            answer => unreachable!("unexpected response to a revocation: {answer:?}"),
         }
     }
 
@@ -133,8 +133,8 @@ impl Lease for Leases {
     }
 }
 
-/// Answers each request of a stream, until the client ends it or an answer is an error. The leader is asked once for all requests
-/// that wait.
+/// Serves a keep-alive stream until the client closes it or an error occurs. Pending requests are
+/// batched into one leader query.
 async fn keep_alive(
     api: Arc<Api>,
     caller: Caller,
@@ -148,7 +148,7 @@ async fn keep_alive(
         if let Err(refusal) = api.reader.permit_renewals(&caller, &ids) {
             return answers.send(Err(refused(refusal))).await.ok();
         }
-        // As in etcd, the header is older than the renewal.
+        // As in etcd, the header reflects the state before the renewal.
         let header = Some(api.header(api.reader.revision()));
         let times = match api.node.lease_times(ids.clone(), true).await {
             Ok(times) => times,
@@ -166,7 +166,7 @@ async fn keep_alive(
 }
 
 impl Api {
-    /// Grants a lease, and chooses its id if the request has none.
+    /// Grants a lease, generating an ID if the request has none.
     pub(super) async fn grant(
         &self,
         mut request: LeaseGrantRequest,
@@ -180,12 +180,13 @@ impl Api {
                 header: self.complete(response.header),
                 ..response
             }),
-            answer => unreachable!("a grant answers as one: {answer:?}"),
+            answer => unreachable!("unexpected response to a lease grant: {answer:?}"),
         }
     }
 }
 
-/// Returns a random positive number. Whoever guesses it could keep the lease alive.
+/// Returns a random positive ID. It must be unpredictable, because anyone who knows it can keep the
+/// lease alive.
 fn random_id() -> Result<i64, Status> {
     let random = u64::from_le_bytes(random::bytes()?);
     Ok((random >> 1).max(1) as i64)

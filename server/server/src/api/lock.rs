@@ -15,7 +15,7 @@ use crate::command::command::Kind;
 use crate::status::refused;
 use crate::store::{self, Answer};
 
-/// The service. Clients may give up while they wait.
+/// The Lock service. Clients may cancel while waiting.
 pub struct Locks(pub Arc<Api>);
 
 #[tonic::async_trait]
@@ -30,7 +30,7 @@ impl Lock for Locks {
             ..RangeRequest::default()
         };
         let (found, revision) = self.0.find(own).await?;
-        // The lease may have ended while the client waited.
+        // The lease may have expired while the client was waiting.
         if found.is_none() {
             return Err(Status::unknown("mutex: session is expired"));
         }
@@ -58,7 +58,7 @@ impl Lock for Locks {
             Answer::DeleteRange(response) => Ok(Response::new(UnlockResponse {
                 header: self.0.complete(response.header),
             })),
-            answer => unreachable!("a deletion answers as one: {answer:?}"),
+            answer => unreachable!("unexpected response to a deletion: {answer:?}"),
         }
     }
 }

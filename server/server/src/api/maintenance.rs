@@ -27,7 +27,7 @@ use crate::work::offload;
 
 #[tonic::async_trait]
 impl Maintenance for Api {
-    /// Answers only from this replica's own state: it must work when nothing else does.
+    /// Uses only local state, so that it works even when the cluster is unavailable.
     async fn status(
         &self,
         _request: Request<StatusRequest>,
@@ -39,10 +39,11 @@ impl Maintenance for Api {
             let alarm = format!("memberID:{} alarm:NOSPACE", self.id.0);
             standing.errors.push(alarm);
         }
-        // Anybody may ask for the status, so only the log names the store and its error.
+        // The status is broadly accessible, so the object store and its error appear only in the
+        // log.
         if let Some(since) = self.archive_status().behind_since {
             standing.errors.push(format!(
-                "nothing was archived since {}; this member's log says why",
+                "the archive has been lagging since {}; see this member's log for the cause",
                 Utc(since)
             ));
         }
@@ -57,8 +58,10 @@ impl Maintenance for Api {
         }))
     }
 
-    /// Returns this replica's alarms. Writes go on as soon as there is space, and the first one ends the alarm. Until then it is
-    /// listed, because operators make space and then deactivate what they find here. It can't be deactivated while its cause is there.
+    /// Returns this member's alarms. Writes resume as soon as there is space, and the first
+    /// successful one clears the alarm. Until then the alarm stays listed, because operators expect
+    /// to free space and then deactivate it. It cannot be deactivated while space is still
+    /// exhausted.
     async fn alarm(
         &self,
         request: Request<AlarmRequest>,
@@ -87,8 +90,8 @@ impl Maintenance for Api {
         }))
     }
 
-    /// Answers when everything compacted is gone from the file, and the file is as small as it can be. Unlike in etcd, reads and
-    /// writes go on meanwhile.
+    /// Responds once all compacted records have been removed and the file has been shrunk. Unlike
+    /// in etcd, reads and writes are not blocked.
     async fn defragment(
         &self,
         _request: Request<DefragmentRequest>,
@@ -123,7 +126,8 @@ impl Maintenance for Api {
         }))
     }
 
-    /// Answers as etcd does while no downgrade is under way. None can begin: no etcd reads this store.
+    /// Responds like etcd with no downgrade in progress. A downgrade cannot be enabled, because
+    /// etcd cannot read this store.
     async fn downgrade(
         &self,
         request: Request<DowngradeRequest>,
@@ -135,7 +139,7 @@ impl Maintenance for Api {
             Ok(DowngradeAction::Enable) => return Err(status::cant_downgrade()),
             Err(_) => return Err(Status::unknown("etcdserver: unknown method")),
         }
-        // A cluster's version has no patch number.
+        // The cluster version has no patch number.
         let version = ETCD_VERSION.rsplit_once('.').map(|(version, _)| version);
         Ok(Response::new(DowngradeResponse {
             header: Some(self.header(self.reader.revision())),
@@ -145,20 +149,21 @@ impl Maintenance for Api {
 
     type SnapshotStream = backup::Pieces;
 
-    /// Sends a backup of what this replica has applied: it must work when nothing else does.
+    /// Streams a backup of this member's applied state, so that it works even when the cluster is
+    /// unavailable.
     async fn snapshot(
         &self,
         _request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let place = Arc::clone(&self.backups).acquire_owned().await;
-        let place = place.expect("nobody closes it");
+        let place = place.expect("semaphore should never be closed");
         let view = self.reader.view().map_err(backup::unreadable)?;
         let header = self.header(view.revision());
         let pieces = backup::pieces(view, header, place, backup::PIECE_TIMEOUT);
         Ok(Response::new(pieces))
     }
 
-    /// Transfers leadership. Only the leader does it, as in etcd.
+    /// Transfers leadership. As in etcd, the request must be sent to the leader.
     async fn move_leader(
         &self,
         request: Request<MoveLeaderRequest>,
@@ -181,13 +186,14 @@ impl Maintenance for Api {
 }
 
 impl Api {
-    /// Like a backup, this reads the whole store, so there are as many places for it.
+    /// Computes a checksum. It reads the entire store, so it shares the concurrency limit with
+    /// backups.
     async fn checksum<T: Send + 'static>(
         &self,
         sum: impl FnOnce(&Reader) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Status> {
         let place = Arc::clone(&self.backups).acquire_owned().await;
-        let place = place.expect("nobody closes it");
+        let place = place.expect("semaphore should never be closed");
         let reader = self.reader.clone();
         offload(move || {
             let checksum = sum(&reader);
@@ -198,7 +204,7 @@ impl Api {
     }
 }
 
-/// Checks the version to go back to. It must be the last one before ours.
+/// Validates a downgrade target, which must be the previous minor version.
 fn check_downgrade(version: &str) -> Result<(), Status> {
     let numbers = |text: &str| {
         text.split('.')
@@ -207,14 +213,14 @@ fn check_downgrade(version: &str) -> Result<(), Status> {
     };
     let wanted = numbers(version).filter(|parts| (2..=3).contains(&parts.len()));
     let wanted = wanted.ok_or_else(status::bad_downgrade_format)?;
-    let ours = numbers(ETCD_VERSION).expect("it has only numbers");
+    let ours = numbers(ETCD_VERSION).expect("ETCD_VERSION should be numeric");
     match wanted[0] == ours[0] && wanted[1] + 1 == ours[1] {
         true => Ok(()),
         false => Err(status::bad_downgrade_version()),
     }
 }
 
-/// Returns the part of the status that a replica has with or without data.
+/// Returns the status fields that full members and witnesses have in common.
 pub(super) fn standing(
     status: &little_raft::status::Status,
     header: ResponseHeader,

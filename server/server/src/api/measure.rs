@@ -1,4 +1,5 @@
-//! Counts the calls of clients, and their bytes. It also begins and ends the span of each traced call.
+//! Records request counts, latencies and sizes, and starts and ends the span of each traced
+//! request.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -19,7 +20,7 @@ use super::gateway;
 use crate::metrics::CallMetrics;
 use crate::traces::{CallSpan, Traces};
 
-/// The names of gRPC's codes, by number, as Go writes them.
+/// The gRPC status code names as spelled in Go, indexed by code.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -52,13 +53,13 @@ pub struct Calls {
 
 struct Method {
     started: IntCounter,
-    /// By code.
+    /// Indexed by status code.
     handled: [IntCounter; 17],
     seconds: Option<Histogram>,
 }
 
 impl Calls {
-    /// Creates the counters. All begin at zero, so that Prometheus sees the first call of each as a change.
+    /// Creates all counters at zero, so that Prometheus registers the first request as an increase.
     pub fn new(metrics: &CallMetrics, traces: Option<Traces>) -> Arc<Self> {
         let methods = gateway::all_methods().map(|method| {
             let service = method.parent_service().full_name().to_owned();
@@ -85,7 +86,7 @@ impl Calls {
         })
     }
 
-    /// Counts a call that `answer` answers.
+    /// Runs the handler `answer` and records metrics for the request.
     pub async fn measure(
         &self,
         request: Request,
@@ -122,11 +123,12 @@ fn kind(method: &MethodDescriptor) -> &'static str {
     }
 }
 
-/// A call under way. It is counted as handled when this is dropped.
+/// An in-flight request. It is counted as handled when dropped.
 struct Call {
     method: Arc<Method>,
     begun: Instant,
-    /// As long as no answer has ended, a dropped call was canceled by its client.
+    /// The status code. Defaults to `Canceled`, for requests that are dropped before the response
+    /// completes.
     code: usize,
     span: Option<CallSpan>,
 }
@@ -157,7 +159,7 @@ fn counted(body: Body, bytes: &IntCounter, call: Option<Call>) -> Body {
     Body::new(Counted { body, bytes, call })
 }
 
-/// A body whose bytes are counted. That of an answer knows how the call ended.
+/// A body that counts its bytes. A response body also records the request's status code.
 struct Counted {
     body: Body,
     bytes: IntCounter,
@@ -184,7 +186,7 @@ impl HttpBody for Counted {
         Poll::Ready(frame)
     }
 
-    // An answer without a message must end with its headers.
+    // A response without a message must end with its headers.
     fn is_end_stream(&self) -> bool {
         self.body.is_end_stream()
     }

@@ -1,11 +1,11 @@
-//! The members as clients see them: what the group knows of each, and the attributes that each has published.
+//! Builds etcd's member list from the Raft membership and each member's published attributes.
 
 use little_raft::cluster::Role;
 use little_raft_api::etcdserverpb::Member;
 
 use super::Api;
 
-/// The peer URL of a member that joins or moves.
+/// The peer URL of a member that is being added or updated.
 pub(super) struct PeerUrl {
     /// The URL.
     pub(super) url: String,
@@ -14,7 +14,7 @@ pub(super) struct PeerUrl {
 }
 
 impl Api {
-    /// Returns all members in the order of their ids. A member that was never started has no name.
+    /// Returns all members sorted by ID. A member that has never started has no name.
     pub(super) fn members(&self) -> Vec<Member> {
         self.listed(&self.node.status().members)
     }
@@ -26,7 +26,7 @@ impl Api {
     fn member(&self, member: &little_raft::cluster::Member) -> Member {
         let id = member.id.0;
         let attributes = self.reader.attributes();
-        // The name of an initial member is known before that member has published it, as in etcd.
+        // As in etcd, the name of an initial member is known before it has been published.
         let found = attributes.get(&id).or_else(|| self.known.get(&id));
         let (name, client_ur_ls) = found
             .map(|found| (found.name.clone(), found.client_urls.clone()))

@@ -1,4 +1,4 @@
-//! The etcd v3 API over gRPC, and a little HTTP, on one port.
+//! The etcd v3 API, served over gRPC and HTTP on the same port.
 
 mod auth;
 mod backup;
@@ -93,52 +93,53 @@ const AUTH_METHODS: [&str; 17] = [
     "RoleRevokePermission",
 ];
 
-/// The state that requests use. A process has one, shared by all connections.
+/// The state shared by all request handlers.
 pub struct Api {
     /// The replica.
     pub node: Node,
-    /// The metrics of all that this server does.
+    /// The server's metrics.
     pub metrics: Arc<Metrics>,
-    /// The traces of calls, if they are wanted.
+    /// The request tracer, if tracing is enabled.
     pub traces: Option<Traces>,
-    /// Its own knowledge of itself, moment by moment.
+    /// This member's state history, for dashboards.
     pub views: Arc<Views>,
-    /// Its store.
+    /// The read handle of the store.
     pub reader: Reader,
-    /// Writes the archive, if there is one.
+    /// The archiver, if an archive is configured.
     pub archiver: Option<Archiver<Store>>,
-    /// On a member without an archiver: since when the leader has had none, although others do.
+    /// On a member without an archiver, the time since which the leader has had no archive URL
+    /// although other members do.
     pub unarchived_since: Mutex<Option<SystemTime>>,
-    /// Its watches.
+    /// The watch hub.
     pub hub: Arc<Hub>,
-    /// Tells calls without an end when to end.
+    /// The termination signal for long-running requests.
     pub endings: Endings,
-    /// This replica's id.
+    /// This member's ID.
     pub id: ReplicaId,
-    /// The certificates, if the members speak TLS with each other.
+    /// The TLS configuration for peer traffic, if enabled.
     pub peer_tls: Option<Tls>,
-    /// The attributes that are known before members have published them: those of the initial members, and of this
-    /// replica.
+    /// The attributes known from the flags, before they are published: those of this member and the
+    /// initial members.
     pub known: BTreeMap<u64, MemberAttributes>,
-    /// The size of the store in bytes at which writes are refused.
+    /// The store size in bytes at which writes are rejected.
     pub quota_bytes: u64,
-    /// The size of the last write if it didn't fit, otherwise 0.
+    /// The size of the last write if it exceeded the quota, otherwise 0.
     pub refused_bytes: AtomicU64,
-    /// The largest message in bytes.
+    /// The maximum message size in bytes.
     pub message_bytes_max: usize,
-    /// The most operations in a transaction.
+    /// The maximum number of operations in a transaction.
     pub txn_ops_max: usize,
-    /// The restrictions that the operator has set.
+    /// The configured access restrictions.
     pub access: Access,
-    /// Whether the common name in a client's certificate stands for a user.
+    /// Whether the common name in a client certificate is used as the user name.
     pub certificates_name_users: bool,
-    /// The tokens of users.
+    /// The issuer and verifier of auth tokens.
     pub tokens: Tokens,
-    /// The cost of hashing a password; each step doubles it.
+    /// The bcrypt cost factor.
     pub bcrypt_cost: u32,
-    /// The queues for work that takes long.
+    /// The queues for expensive work.
     pub work: Arc<Work>,
-    /// The places for backups under way.
+    /// The permits for concurrent backups.
     pub backups: Arc<Semaphore>,
 }
 
@@ -149,19 +150,19 @@ impl Api {
             return archiver.status();
         }
         let mut status = little_raft_archive::Status::default();
-        status.behind_since = *self.unarchived_since.lock().expect("no holder panics");
+        status.behind_since = *self.unarchived_since.lock().expect("mutex should not be poisoned");
         status
     }
 
-    /// Returns the routers for all services and pages.
+    /// Returns the routers for all services and HTTP endpoints.
     pub fn routers(self: Arc<Self>) -> dispatch::Routers {
-        // The port and the gateway refuse larger messages.
+        // The port and the gateway reject larger messages.
         let kv =
             KvServer::from_arc(Arc::clone(&self)).max_decoding_message_size(self.message_bytes_max);
         let cluster = ClusterServer::from_arc(Arc::clone(&self));
         let maintenance = MaintenanceServer::from_arc(Arc::clone(&self));
         let timing = TimingServer::from_arc(Arc::clone(&self));
-        // The methods are added one by one, so that a missing one gets a clear answer.
+        // Methods are routed individually, so that an unknown one gets a clear error.
         let mut router = Router::new();
         for method in ["Get", "Set"] {
             let path = format!("/little_raft_group.Timing/{method}");
@@ -236,18 +237,18 @@ impl Api {
         }
     }
 
-    /// Fills in the fields that the store left open.
+    /// Fills in the header fields that the store does not set.
     fn complete(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
         Some(self.header(header.map_or(0, |header| header.revision)))
     }
 
-    /// Returns the message of a request.
+    /// Checks the request's leader requirement and returns its message.
     fn admit<T>(&self, request: Request<T>) -> Result<T, Status> {
         self.check_leader(request.metadata().as_ref())?;
         Ok(request.into_inner())
     }
 
-    /// Refuses a call at once if there is no leader, and its client has asked for that.
+    /// Rejects a request immediately if the client requires a leader and there is none.
     fn check_leader(&self, headers: &HeaderMap) -> Result<(), Status> {
         match asks_for_leader(headers) && self.node.status().leader.is_none() {
             true => Err(status::no_leader()),

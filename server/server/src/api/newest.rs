@@ -1,4 +1,5 @@
-//! A replica that has just started has an old state until it has applied its log. No call sees that state.
+//! Request admission. A replica that has just started has stale state until it has applied its log,
+//! and requests must not observe that state.
 
 use axum::http::request::Parts;
 use tonic::Status;
@@ -8,10 +9,13 @@ use super::callers::manages_cluster;
 use crate::command::Caller;
 
 impl Api {
-    /// Returns the caller of a request, once this replica has caught up since its start. Rights, too, may have changed meanwhile.
+    /// Waits until this replica has caught up after startup, then authorizes the request and
+    /// returns its caller. The order matters, because permissions may have changed while the
+    /// replica was down.
     ///
     /// # Errors
-    /// If there is no leader, or the caller has no right to the method.
+    ///
+    /// Returns an error if there is no leader or the caller is not authorized to use the method.
     pub(super) async fn let_pass(&self, request: &Parts) -> Result<Caller, Status> {
         self.note_login(request);
         if !is_about_replica(request.uri.path()) {
@@ -23,13 +27,15 @@ impl Api {
         if !manages_cluster(request.uri.path()) {
             return Ok(caller);
         }
-        // The caller may have lost its right, and this member may not know that yet.
+        // The caller's permission may have been revoked by a change that this member has not
+        // applied yet.
         self.node.barrier().await?;
         self.identify(request)
     }
 }
 
-/// Returns whether a method tells how the replica is. Such a method must work when nothing else does.
+/// Returns whether a method reports this member's health. Such methods must work even when the
+/// cluster is unavailable.
 fn is_about_replica(path: &str) -> bool {
     path == "/etcdserverpb.Maintenance/Status" || path.starts_with("/grpc.health.v1.Health/")
 }

@@ -1,7 +1,8 @@
-//! Queues of clients that want the same: a lock, or to lead.
+//! Wait queues for locks and elections.
 //!
-//! Each client in a queue has a key, `NAME/LEASE`. The oldest key is at the front, and each other client waits for the key
-//! before its own. etcd's clients use the same keys, so whoever queues by them and whoever queues here meet.
+//! Each client in a queue owns the key `NAME/LEASE`. The oldest key is at the front, and every
+//! other client waits for the key ahead of its own. etcd's client libraries use the same keys, so
+//! client-side and server-side locks interoperate.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,10 +26,11 @@ use crate::store::{Answer, Wanted};
 use crate::watch::Follow;
 use crate::work::Origin;
 
-/// The time to live in seconds of a lease for a client that has none.
+/// The TTL in seconds of the lease granted to a client that has none.
 const LEASE_TTL: i64 = 60;
 
-/// The place of a client in a queue. The client leaves the queue when this is dropped, unless it [stays](Self::stay).
+/// A client's position in a queue. Dropping it removes the client from the queue, unless
+/// [`stay`](Self::stay) was called.
 pub struct Place {
     api: Arc<Api>,
     caller: Caller,
@@ -38,18 +40,19 @@ pub struct Place {
     pub created: i64,
     /// The lease of the key.
     pub lease: i64,
-    /// The header of the answer to its entry.
+    /// The response header of the transaction that enqueued the client.
     pub header: Option<ResponseHeader>,
-    /// The key, if the client was in the queue before.
+    /// The existing key, if the client was already in the queue.
     pub before: Option<KeyValue>,
     stays: bool,
 }
 
 impl Place {
-    /// Enters the queue `name`, or finds the client in it.
+    /// Adds the client to the queue `name`, or finds its existing position.
     ///
     /// # Errors
-    /// If the lease doesn't exist, or the key can't be written.
+    ///
+    /// Returns an error if the lease does not exist or the key cannot be written.
     pub async fn enter(
         api: &Arc<Api>,
         caller: Caller,
@@ -97,10 +100,11 @@ impl Place {
         })
     }
 
-    /// Waits until nobody is before the client.
+    /// Waits until the client is at the front of the queue.
     ///
     /// # Errors
-    /// If the server stops, or the store is damaged.
+    ///
+    /// Returns an error if the server stops or the store is corrupt.
     pub async fn wait(&self, name: &[u8]) -> Result<(), Status> {
         let before = RangeRequest {
             sort_order: SortOrder::Descend.into(),
@@ -119,20 +123,20 @@ impl Place {
             };
             let mut follow = Follow::new(&self.api.hub, deletion, revision + 1);
             tokio::select! {
-                // If its next event is compacted, another look tells the same.
+                // If the next event has been compacted, the next iteration looks up the key again.
                 left = follow.next() => drop(left?),
                 status = &mut ending => return Err(status),
             }
         }
     }
 
-    /// Keeps the client in the queue. It leaves by deleting its key, or when its lease ends.
+    /// Keeps the client in the queue until its key is deleted or its lease expires.
     pub fn stay(mut self) {
         self.stays = true;
     }
 }
 
-/// A client that gives up waits for nothing any more, and must not hold up those behind it.
+/// Removes a client that has canceled its request, so that it does not block the rest of the queue.
 impl Drop for Place {
     fn drop(&mut self) {
         if self.stays {
@@ -142,14 +146,14 @@ impl Drop for Place {
         let (key, created) = (self.key.clone(), self.created);
         tokio::spawn(async move {
             if let Err(status) = api.leave(&caller, &key, created).await {
-                tracing::debug!(reason = status.message(), "a client leaves with its lease");
+                tracing::debug!(reason = status.message(), "cannot dequeue client; its key will expire with the lease");
             }
         });
     }
 }
 
 impl Api {
-    /// Deletes the client's key, if it is still the one that this revision created.
+    /// Deletes the client's key if its create revision is still `created`.
     pub(super) async fn leave(
         &self,
         caller: &Caller,
@@ -168,7 +172,7 @@ impl Api {
         Ok(self.run(caller, leave).await?.header)
     }
 
-    /// Runs a transaction that writes.
+    /// Runs a write transaction.
     pub(super) async fn run(
         &self,
         caller: &Caller,
@@ -181,11 +185,11 @@ impl Api {
                 header: self.complete(response.header),
                 ..response
             }),
-            answer => unreachable!("a transaction answers as one: {answer:?}"),
+            answer => unreachable!("unexpected response to a transaction: {answer:?}"),
         }
     }
 
-    /// Returns the first key of a range, as this replica knows it, and the revision at which it looked.
+    /// Returns the first key of a range from the local store, and the revision of the read.
     pub(super) async fn find(
         &self,
         request: RangeRequest,
@@ -201,7 +205,7 @@ impl Api {
 /// Returns a request for the client at the front of a queue.
 pub fn oldest(name: &[u8]) -> RangeRequest {
     RangeRequest {
-        // All keys of the queue are between `NAME/` and `NAME0`, since 0 follows /.
+        // All keys of the queue sort between `NAME/` and `NAME0`, because `0` follows `/` in ASCII.
         key: [name, b"/"].concat().into(),
         range_end: [name, b"0"].concat().into(),
         sort_target: SortTarget::Create.into(),
@@ -211,7 +215,8 @@ pub fn oldest(name: &[u8]) -> RangeRequest {
     }
 }
 
-/// Returns a compare that holds if this revision created the key. It is 0 for a key that doesn't exist.
+/// Returns a comparison that holds if the key was created at `revision`. Revision 0 matches a
+/// missing key.
 pub fn created_at(key: &Bytes, revision: i64) -> Compare {
     Compare {
         key: key.clone(),
@@ -222,7 +227,7 @@ pub fn created_at(key: &Bytes, revision: i64) -> Compare {
     }
 }
 
-/// Returns an operation of a transaction.
+/// Wraps a request as a transaction operation.
 pub fn op(request: Request) -> RequestOp {
     RequestOp {
         request: Some(request),

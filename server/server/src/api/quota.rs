@@ -1,4 +1,4 @@
-//! The quota: a member refuses what may grow the store beyond it.
+//! Storage quota enforcement.
 
 use std::sync::atomic::Ordering;
 
@@ -10,7 +10,7 @@ use crate::status::refused;
 use crate::store::{self, Refusal};
 
 impl Api {
-    /// Refuses a request that may grow the store beyond its quota.
+    /// Rejects a request that could grow the store beyond its quota.
     pub(super) fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
         if cost_bytes == 0 {
             return Ok(());
@@ -22,7 +22,7 @@ impl Api {
             tracing::warn!(
                 bytes = self.reader.quota_bytes(),
                 quota_bytes = self.quota_bytes,
-                "nothing more is stored: delete keys and compact, or raise --quota-backend-bytes"
+                "storage quota exceeded; delete keys and compact, or raise --quota-backend-bytes"
             );
         }
         match exceeded {
@@ -31,7 +31,7 @@ impl Api {
         }
     }
 
-    /// Refuses what needs a little space if there is none.
+    /// Rejects a request if there is no space for even the smallest write.
     pub(super) fn check_space(&self) -> Result<(), Status> {
         self.check_quota(store::put_cost(&PutRequest::default()))
     }
@@ -40,14 +40,16 @@ impl Api {
         self.reader.quota_bytes() + cost_bytes > self.quota_bytes || self.reader.is_full()
     }
 
-    /// Returns whether there is no space for the smallest put, or for the one that was refused last.
+    /// Returns whether there is no space for the smallest put or for the most recently rejected
+    /// one.
     pub(super) fn is_out_of_space(&self) -> bool {
         let refused_bytes = self.refused_bytes.load(Ordering::Relaxed);
         let smallest = store::put_cost(&PutRequest::default());
         self.exceeds(refused_bytes.max(smallest))
     }
 
-    /// Returns whether a put was refused for want of space, and none was stored since; or whether the next one would be.
+    /// Returns whether the NOSPACE alarm is active: either the last put was rejected for lack of
+    /// space, or the next one would be.
     pub(super) fn has_alarm(&self) -> bool {
         self.refused_bytes.load(Ordering::Relaxed) > 0 || self.is_out_of_space()
     }

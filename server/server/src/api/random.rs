@@ -1,17 +1,18 @@
-//! Numbers that nobody can guess.
+//! Cryptographically secure random numbers.
 
 use tonic::Status;
 
-/// Returns random bytes from the system's own source.
+/// Returns random bytes from the operating system.
 ///
 /// # Errors
-/// If the system has none.
+///
+/// Returns an error if the system's random source is unavailable.
 pub fn bytes<const COUNT: usize>() -> Result<[u8; COUNT], Status> {
     let mut bytes = [0; COUNT];
     match getrandom::fill(&mut bytes) {
         Ok(()) => Ok(bytes),
         Err(error) => Err(Status::internal(format!(
-            "the system gives no random numbers: {error}"
+            "cannot get random bytes from the operating system: {error}"
         ))),
     }
 }

@@ -1,4 +1,5 @@
-//! A range as a stream of pieces. Each is read when the client has taken the one before.
+//! Streams a range in chunks. Each chunk is read only after the client has accepted the previous
+//! one.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,16 +11,16 @@ use tonic::Status;
 use crate::store::RangeStream;
 use crate::work::{Origin, Work};
 
-/// The stream that a client receives.
+/// The stream of range chunks.
 pub type Pieces = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
-/// Returns a single piece with all of a range.
+/// Returns a stream that contains the entire range in one chunk.
 pub fn whole(range: RangeResponse) -> Pieces {
     let range_response = Some(range);
     Box::pin(once(async { Ok(RangeStreamResponse { range_response }) }))
 }
 
-/// Returns the pieces of `range`. The last one gets the header.
+/// Returns the chunks of `range`. Only the last one carries the header.
 pub fn pieces(
     range: RangeStream,
     header: ResponseHeader,

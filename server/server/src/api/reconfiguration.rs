@@ -1,5 +1,5 @@
-//! Checks that refuse member changes which would cost the group its majority. The errors are etcd's, and come before
-//! anything is proposed.
+//! Safety checks that reject membership changes which would cause a loss of quorum. They run before
+//! anything is proposed and return etcd's errors.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,18 +12,19 @@ use tonic::Status;
 use super::Api;
 use crate::status;
 
-/// Time after which a voter that doesn't answer at its peer port counts as dead.
+/// How long a voter has to respond on its peer port before it is considered down.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Api {
-    /// Checks whether a voter may join. A majority of the voters after the change must have been started, and a
-    /// majority must be alive. The new voter counts as alive. (etcd wants every voter alive, because a new one votes
-    /// at once there.)
+    /// Checks whether a voter can be added safely. A majority of the resulting voters must have
+    /// been started, and a majority must be reachable, counting the new voter as reachable. etcd
+    /// requires all voters to be reachable, because its new members vote immediately.
     pub(super) async fn check_addition(&self, before: &ReplicaStatus) -> Result<(), Status> {
         let voters: Vec<&Member> = before.members.iter().filter(|member| will_vote(member)).collect();
         let started = voters.iter().filter(|member| self.has_run(member)).count();
         let after = voters.len() + 1;
-        // A single voter may always add a second one: no majority is lost that was there.
+        // A single voter may always add a second one, as there is no existing fault tolerance to
+        // lose.
         if voters.len() > 1 && started < majority(after) {
             return Err(status::not_enough_started());
         }
@@ -34,8 +35,8 @@ impl Api {
         Ok(())
     }
 
-    /// Checks whether a voter may leave. A majority of the other voters must have been started, and a majority must
-    /// be alive. The leaving voter may be dead.
+    /// Checks whether a voter can be removed safely. A majority of the remaining voters must have
+    /// been started and must be reachable. The removed voter may be down.
     pub(super) async fn check_removal(
         &self,
         before: &ReplicaStatus,
@@ -53,13 +54,14 @@ impl Api {
         Ok(())
     }
 
-    /// Returns whether the member was ever started. A witness that came by `--join` alone has no name, but it votes only after it
-    /// has caught up.
+    /// Returns whether the member has ever been started. A witness added with `--join` alone has no
+    /// name, but it becomes a voter only after catching up.
     fn has_run(&self, member: &Member) -> bool {
         self.is_started(member.id.0) || (member.witness && votes(member))
     }
 
-    /// Returns the members that answer at their peer port with their own id. Asks all at once.
+    /// Probes the members concurrently and returns those that respond on their peer port with the
+    /// expected ID.
     async fn live(&self, members: &[&Member]) -> BTreeSet<ReplicaId> {
         let mut asked = tokio::task::JoinSet::new();
         for member in members {

@@ -1,4 +1,5 @@
-//! The timing of the whole group. This service is our own, as etcd has none.
+//! The Timing service, which reads and sets the cluster-wide timeouts. It is an extension of the
+//! etcd API.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ impl Timing for Api {
         };
         config::check_group_timing(timing).map_err(Status::invalid_argument)?;
         self.node.set_timing(timing).await?;
-        tracing::info!(heartbeat = ?timing.heartbeat, election = ?timing.election, "the group's timing was changed");
+        tracing::info!(heartbeat = ?timing.heartbeat, election = ?timing.election, "changed the cluster's timing");
         Ok(Response::new(self.timing_now()))
     }
 }

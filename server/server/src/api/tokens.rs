@@ -1,4 +1,4 @@
-//! The tokens by which users are known once they have given their password.
+//! Auth tokens, which identify users after password authentication.
 
 mod jwt;
 mod simple;
@@ -16,33 +16,35 @@ use super::Api;
 use crate::command::command::Kind;
 use crate::command::{Auth, Caller, MemberAttributes, TokenKey};
 
-/// The content of a token.
+/// The claims of a token.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Claims {
     username: String,
-    /// The revision of users and roles at which the password was right, as clients see it: they count from 1.
+    /// The auth revision at which the password was verified, in the 1-based numbering that clients
+    /// see.
     revision: u64,
-    /// When a simple token was given, in seconds since 1970.
+    /// The issue time of a simple token, in seconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     iat: Option<u64>,
-    /// When another token ends, in seconds since 1970.
+    /// The expiry time of a JWT, in seconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exp: Option<u64>,
 }
 
-/// Makes tokens, and knows them again.
+/// Issues and verifies tokens.
 pub enum Tokens {
-    /// They are signed with a key of the member that has checked the password.
+    /// Tokens signed by the member that verified the password.
     Simple(Box<Simple>),
-    /// They are signed with keys that the operator gives.
+    /// Tokens signed with keys that the operator provides.
     Jwt(Box<Jwt>),
 }
 
 impl Tokens {
-    /// Returns a token for a user whose password is right.
+    /// Issues a token for an authenticated user.
     ///
     /// # Errors
-    /// If this server can only check tokens.
+    ///
+    /// Returns an error if this server has only a verification key.
     pub fn make(&self, auth: &Auth, user: &str) -> Result<String, Status> {
         let claims = Claims {
             username: user.to_owned(),
@@ -72,7 +74,8 @@ impl Api {
         }
     }
 
-    /// Returns a token for a user whose password is right. A member that has just started may have to publish its key first.
+    /// Issues a token for an authenticated user. A member that has just started may have to publish
+    /// its key first.
     pub(super) async fn token(&self, auth: &Auth, user: &str) -> Result<String, Status> {
         let own = self.own_attributes();
         let public = own.token_key.as_ref().map(|key| key.public.clone());
@@ -82,7 +85,7 @@ impl Api {
         self.tokens.make(auth, user)
     }
 
-    /// Returns the content of a token, unless the token is wrong or too old.
+    /// Returns a token's claims, or `None` if it is invalid or expired.
     pub(super) fn claims(&self, auth: &Auth, token: &str) -> Option<Claims> {
         match &self.tokens {
             Tokens::Simple(simple) => {
@@ -93,7 +96,8 @@ impl Api {
         }
     }
 
-    /// Returns the key that checks the tokens of a member. A former member has none: anybody may have its disk now.
+    /// Returns the key that verifies a member's tokens. Keys of removed members are not trusted,
+    /// because their disks may have changed hands.
     fn token_key(&self, member: u64) -> Option<Bytes> {
         let key = self.reader.attributes().get(&member)?.token_key.clone()?;
         let members = self.node.status().members;
@@ -103,7 +107,8 @@ impl Api {
 }
 
 impl Claims {
-    /// Returns the user, unless he has another password now.
+    /// Returns the caller, or `None` if the user was deleted or the password has changed since the
+    /// token was issued.
     pub fn caller(&self, auth: &Auth) -> Option<Caller> {
         let user = auth.user(&self.username)?;
         (user.since < self.revision).then(|| Caller {

@@ -1,13 +1,15 @@
-//! The page `/debug/vars`: what etcd says there of itself and its Raft, as far as both have it.
+//! The `/debug/vars` endpoint, with the subset of etcd's process and Raft variables that applies to
+//! this server.
 //!
-//! The command line is left out: it may have secrets, and this page needs no login. So is the memory of Go's runtime.
+//! The command line is omitted because it may contain secrets and this endpoint is unauthenticated.
+//! Go's memory statistics are omitted too.
 
 use little_raft::cluster::ReplicaId;
 use little_raft::status::{Follower, State, Status};
 use rustix::process::{Resource, getrlimit};
 use serde_json::{Map, Value, json};
 
-/// Returns the content of the page.
+/// Returns the body of `/debug/vars`.
 pub(super) fn vars(status: &Status) -> Value {
     let state = match status.state {
         State::Follower => "StateFollower",

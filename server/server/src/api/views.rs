@@ -1,4 +1,5 @@
-//! A stream of all that this member knows of itself. This service is our own, as etcd has none.
+//! The Views service, which streams this member's state to dashboards. It is an extension of the
+//! etcd API.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,14 +16,14 @@ use crate::status::too_many_requests;
 use crate::store::Reader;
 use crate::views::Views;
 
-/// The most streams at once. Each begins with megabytes of the past.
+/// The maximum number of concurrent streams. Each starts with megabytes of history.
 const STREAMS_MAX: usize = 64;
 
-/// The service.
+/// The Views service.
 pub struct Watched {
-    /// The moments to tell.
+    /// The source of the frames.
     views: Arc<Views>,
-    /// The store with the users. A witness has none.
+    /// The store, for checking the auth state. `None` on a witness.
     reader: Option<Reader>,
     streams: Arc<Semaphore>,
 }
@@ -66,18 +67,19 @@ impl views_server::Views for Watched {
     }
 }
 
-/// The state of users and roles at a moment, to compare.
+/// A version of the auth state, used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rights(bool, u64);
 
 impl Rights {
-    /// Returns the present one.
+    /// Returns the current version.
     pub fn of(auth: &Auth) -> Self {
         Self(auth.enabled, auth.revision)
     }
 }
 
-/// Ends a stream once any rights are others than when it `begun`. Whoever still has the right to it asks again.
+/// Ends a stream when the auth state differs from `begun`. Clients that are still authorized
+/// reconnect.
 pub fn until_rights_change<S: Stream>(
     stream: S,
     reader: Reader,

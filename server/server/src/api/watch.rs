@@ -11,7 +11,7 @@ use super::{Api, asks_for_leader};
 use crate::store::Wanted;
 use crate::watch::{Answers, Stream};
 
-/// The service. Its streams outlive the call that opens them.
+/// The Watch service. Its streams outlive the requests that open them.
 pub struct Watches(pub Arc<Api>);
 
 #[tonic::async_trait]

@@ -1,4 +1,4 @@
-//! The API of a witness. It answers its status, and refers clients that want data to other members.
+//! The API of a witness. It reports its status and refers data requests to other members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use super::{backup, http};
 use crate::metrics::Metrics;
 use crate::views::Views;
 
-/// The state that requests to a witness use.
+/// Shared state of a witness's request handlers.
 pub struct Witness {
     /// The replica.
     pub replica: little_raft::Replica<little_raft::cluster::Witness>,
-    /// The names of other members, as far as they are known.
+    /// The known names of other members.
     pub names: BTreeMap<ReplicaId, String>,
-    /// The metrics of all that it does.
+    /// The witness's metrics.
     pub metrics: Arc<Metrics>,
-    /// Its own knowledge of itself, moment by moment.
+    /// The witness's state history, for dashboards.
     pub views: Arc<Views>,
 }
 
@@ -104,7 +104,7 @@ impl Maintenance for Witness {
 }
 
 impl Witness {
-    /// Returns the routers for all services and pages.
+    /// Returns the routers for all services and HTTP endpoints.
     pub fn routers(self: Arc<Self>) -> Routers {
         let maintenance = MaintenanceServer::from_arc(Arc::clone(&self));
         let views = ViewsServer::new(Watched::new(&self.views, None));
@@ -119,20 +119,21 @@ impl Witness {
         self.replica.status()
     }
 
-    /// Returns the refusal of every request that needs data.
+    /// Returns the error for requests that need data.
     pub fn no_data(&self) -> Status {
         let status = self.status();
         let leader = status
             .leader
             .and_then(|leader| status.members.iter().find(|member| member.id == leader));
         let text = match leader {
-            None => format!("{NO_DATA}: ask another one; no leader is known"),
+            None => format!("{NO_DATA}: try another member; no leader is known"),
             Some(leader) => {
                 let named = self.names.get(&leader.id).map(|name| format!("{name}, "));
                 let (named, id) = (named.unwrap_or_default(), leader.id);
                 let peers_at = &leader.address;
                 format!(
-                    "{NO_DATA}: ask another one, like the leader, {named}{id}, which peers reach at {peers_at}"
+                    "{NO_DATA}: try another member, such as the leader, {named}{id}, with peer \
+                     address {peers_at}"
                 )
             }
         };

@@ -1,4 +1,4 @@
-//! Adds members that only vote. This service is our own, as etcd has none.
+//! The Witnesses service, which adds vote-only members. It is an extension of the etcd API.
 
 use little_raft_api::etcdserverpb::MemberAddResponse;
 use little_raft_api::group::AddWitnessRequest;

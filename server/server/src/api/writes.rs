@@ -1,4 +1,5 @@
-//! The way of a put, a deletion or a transaction into the log: rights, quota, memory for the answer, and a turn if it is long.
+//! The write path for puts, deletions and transactions: permission check, quota check, memory
+//! reservation for the response, and throttling of expensive commands.
 
 use std::time::{Duration, Instant};
 
@@ -15,11 +16,13 @@ use crate::store::{Answer, Reader};
 use crate::traces::in_this_call;
 use crate::work::Origin;
 
-/// The longest pause after a long command. The command may have taken long only because it waited for a leader.
+/// The maximum pause after an expensive command, which may have been slow only because it waited
+/// for a leader.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Api {
-    /// Carries out a put, a deletion or a transaction. `kib` is the memory for its answer if that has only single keys.
+    /// Executes a put, deletion or transaction. `kib` is the memory to reserve for the response if
+    /// it contains only single keys.
     pub(super) async fn write(
         &self,
         connection: &Connection,
@@ -46,19 +49,20 @@ impl Api {
         Ok((permit, answer?))
     }
 
-    /// Checks the rights to a command before it costs anything.
+    /// Checks the caller's permissions before any expensive work is done.
     pub(super) async fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Status> {
-        // A caller has no name while rights don't count.
+        // The user name is empty while authentication is disabled.
         if caller.user.is_empty() || self.reader.permit(caller, command).is_ok() {
             return Ok(());
         }
-        // The right may have been granted through another member just now.
+        // The permission may have just been granted through another member.
         self.node.barrier().await?;
         self.reader.permit(caller, command).map_err(refused)
     }
 
-    /// Proposes a command that takes long to apply. The next such command waits for as long again, so that other commands get half of the
-    /// time. That also holds if the caller leaves, since the command stays in the log.
+    /// Proposes a command that is expensive to apply. The next expensive command is delayed by the
+    /// same duration, so that other commands get half of the apply time. This holds even if the
+    /// caller disconnects, because the command stays in the log.
     async fn propose_long(
         &self,
         origin: Origin,
@@ -66,12 +70,12 @@ impl Api {
         command: Kind,
     ) -> Result<Answer, Status> {
         let turn = self.work.long_commands.turn(origin).await;
-        // The commands before this one may have used up the quota.
+        // Earlier commands may have exhausted the quota.
         self.check_quota(self.reader.cost(&command))?;
         let (node, (answer, answered)) = (self.node.clone(), oneshot::channel());
         tokio::spawn(in_this_call(async move {
             let begun = Instant::now();
-            // Nobody takes the answer if the caller has left.
+            // Fails if the caller has disconnected.
             drop(answer.send(node.propose_for(caller, command).await));
             tokio::time::sleep(begun.elapsed().min(PAUSE_MAX)).await;
             drop(turn);

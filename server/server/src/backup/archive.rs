@@ -1,4 +1,4 @@
-//! The commands that look into an archive. They change nothing, and need no server.
+//! Read-only commands that inspect an archive. They do not need a running server.
 
 use std::env;
 use std::time::SystemTime;
@@ -15,35 +15,35 @@ use crate::status::refused;
 /// The subcommands of `archive`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ArchiveCommand {
-    /// List the histories of an archive, and the moments that can be restored.
+    /// List an archive's timelines and restorable time ranges.
     List {
-        /// The archive, as given to `serve`.
+        /// Archive URL, as passed to `serve`.
         #[arg(required_unless_present = "archive_url")]
         url: Option<String>,
-        /// The same as a flag.
+        /// Archive URL, as an alternative to the positional argument.
         #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
         archive_url: Option<String>,
-        /// Its key.
+        /// The archive's encryption key.
         #[command(flatten)]
         key: KeyArgs,
     },
-    /// List the largest recent deletions, each with the revision before it. Deletions in quick
-    /// succession count as one.
+    /// List the largest recent deletions, each with the preceding revision. Deletions in quick
+    /// succession are grouped together.
     Deletions {
-        /// Moment from which to look, like '2026-12-20 03:00' in UTC. All writes since then are replayed.
+        /// Start time in UTC, such as '2026-12-20 03:00'. All writes since then are replayed.
         #[arg(long, value_name = "TIME", default_value = "1h ago", value_parser = time::parse)]
         since: SystemTime,
-        /// History in which to look; required if more than one could be meant.
+        /// Timeline to search; required if it is ambiguous.
         #[arg(long, value_name = "ID")]
         from_history: Option<HistoryId>,
         /// The archive.
         #[command(flatten)]
         archive: UrlArgs,
-        /// Its key.
+        /// The archive's encryption key.
         #[command(flatten)]
         key: KeyArgs,
     },
-    /// Get keys as they were at a moment, without restoring anything.
+    /// Read keys at a point in time without restoring the archive.
     Get {
         /// The keys.
         #[command(flatten)]
@@ -51,24 +51,25 @@ pub enum ArchiveCommand {
         /// The archive.
         #[command(flatten)]
         archive: UrlArgs,
-        /// The moment.
+        /// The point in time.
         #[command(flatten)]
         moment: PastArgs,
     },
 }
 
-/// The flag that names an archive.
+/// The `--archive-url` flag.
 #[derive(Args, Clone, Debug)]
 pub struct UrlArgs {
-    /// The archive, as given to `serve`.
+    /// Archive URL, as passed to `serve`.
     #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
     archive_url: String,
 }
 
-/// Runs one command.
+/// Runs an `archive` subcommand.
 ///
 /// # Errors
-/// If the command failed; the error says why.
+///
+/// Returns an error if the command fails.
 pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), SnapshotError> {
     show_warnings();
     match command {
@@ -79,7 +80,7 @@ pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), Snap
         } => {
             let url = url
                 .or(archive_url)
-                .expect("the command line needs one of them");
+                .expect("clap should require one of the two arguments");
             let contents = key.open(&url).and_then(|archive| archive.contents());
             print(&contents.map_err(PastError::from)?.to_string())
         }
@@ -101,7 +102,7 @@ pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), Snap
             mut moment,
         } => {
             let request = keys.request()?;
-            // Whoever knows `get --rev` means the same here.
+            // Treat `--rev` like `--revision`, as users of `get --rev` would expect.
             if request.revision > 0 && !moment.moment.has_time() {
                 moment.revision = moment.revision.or(Some(request.revision.unsigned_abs()));
             }

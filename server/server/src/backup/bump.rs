@@ -1,5 +1,6 @@
-//! Raising revisions when a store continues in another cluster. Clients may remember a revision of the old
-//! cluster. They must not see it again with other content, and must notice that writes were lost (P59).
+//! Revision bumps for a store that moves to a new cluster. Clients may have cached a revision from
+//! the old cluster. They must never see that revision with different contents, and must be able to
+//! detect that writes were lost.
 
 use bytes::Bytes;
 use clap::Args;
@@ -8,16 +9,16 @@ use crate::command::RaiseRevision;
 use crate::command::command::Kind;
 use crate::store::encode;
 
-/// The usual number.
+/// The default revision bump.
 pub const BUMP: u64 = 1_000_000_000;
-/// The highest number that may be given.
+/// The maximum revision bump.
 pub const BUMP_MAX: u64 = 1_000_000_000_000_000;
 
-/// The flag of a command that continues a store in another cluster. Its name is etcdutl's.
+/// The `--bump-revision` flag, named as in etcdutl.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Bump {
-    /// Number to add to all revisions, so that none that a client remembers is used again: more than the writes that
-    /// are lost. Earlier revisions count as compacted.
+    /// Amount to add to the revision so that clients never see a revision reused; must exceed the
+    /// number of lost writes. Earlier revisions are marked compacted.
     #[arg(
         long,
         default_value_t = BUMP,
@@ -26,7 +27,7 @@ pub struct Bump {
     pub bump_revision: u64,
 }
 
-/// Returns the first command in the log of the new cluster: it raises the revisions by this number.
+/// Returns the first command of the new cluster's log, which bumps the revision by `by`.
 pub fn raise(by: u64) -> Bytes {
     encode(Kind::RaiseRevision(RaiseRevision { by }))
 }

@@ -1,4 +1,4 @@
-//! The commands that save, check and restore backups of the store.
+//! The commands that save, verify and restore backups.
 
 use std::fs;
 use std::io::{self, Write};
@@ -17,12 +17,12 @@ use crate::data_dir;
 /// The subcommands of `snapshot`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Save a backup from a running replica.
+    /// Save a backup from a running member.
     Save(SaveArgs),
-    /// Check a backup, and print a summary.
+    /// Verify a backup and print a summary.
     Status(BackupArgs),
-    /// Create a data directory from a backup, a moment of an archive, or a snapshot of etcd; run it once for each member of the new cluster,
-    /// on that member's machine.
+    /// Create a data directory from a backup, an archive or an etcd snapshot. Run it on the host of
+    /// each member of the new cluster.
     Restore(Box<RestoreArgs>),
 }
 
@@ -31,7 +31,7 @@ pub enum SnapshotCommand {
 pub struct SaveArgs {
     /// Backup file to create.
     file: PathBuf,
-    /// The program that can restore the file. Ours can restore both formats
+    /// Backup file format. little-raft can restore both formats
     #[arg(long, value_enum, default_value_t)]
     format: BackupFormat,
 }
@@ -43,31 +43,31 @@ enum BackupFormat {
     Etcd,
 }
 
-/// The error of a failed command.
+/// An error from a `snapshot` or `archive` command.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// No server has sent a backup, or the output can't be written.
+    /// No server sent a backup, or the output cannot be written.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A backup can't be saved or used.
+    /// The backup file cannot be written or read.
     #[error("{}: {source}", path.display())]
     File {
         /// The backup file.
         path: PathBuf,
-        /// The error.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The backup was not restored.
+    /// The restore failed.
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    /// The archive can't be read.
+    /// The archive cannot be read.
     #[error(transparent)]
     Past(#[from] PastError),
 }
 
 impl SnapshotError {
-    /// Returns 2 for bad usage, 3 for a damaged backup, else 1.
+    /// Returns the exit code: 2 for a usage error, 3 for a corrupt backup, and 1 otherwise.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Client(error) => error.exit_code(),
@@ -84,10 +84,11 @@ impl SnapshotError {
     }
 }
 
-/// Runs one command.
+/// Runs a `snapshot` subcommand.
 ///
 /// # Errors
-/// If the command failed; the error says why.
+///
+/// Returns an error if the command fails.
 pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), SnapshotError> {
     show_warnings();
     match command {
@@ -120,7 +121,7 @@ pub(super) fn show_warnings() {
     drop(subscriber.try_init());
 }
 
-/// Saves a backup. The file has a temporary name until it is complete and checked.
+/// Saves a backup. The file has a temporary name until it is complete and verified.
 fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let mut name = args.file.as_os_str().to_owned();
     name.push(".part");
@@ -139,7 +140,7 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     };
     let saved = received.and_then(|()| finish().map_err(|error| of(&args.file, error)));
     if saved.is_err() {
-        // The incomplete file is useless. The first error says what went wrong.
+        // Best-effort cleanup; the original error is the one to report.
         drop(fs::remove_file(&part));
     }
     saved
@@ -152,7 +153,8 @@ fn check(path: &Path) -> io::Result<Backup> {
     })
 }
 
-/// Writes the backup in the format of etcd, in place of its own file. That one is open, and goes when it is closed.
+/// Replaces the backup file with one in etcd's format. The original stays readable through its open
+/// handle.
 fn convert(backup: Backup, path: &Path) -> io::Result<()> {
     let mut out = data_dir::create(path)?;
     backup.write_for_etcd(&mut out)?;
@@ -183,9 +185,10 @@ fn print_content(connection: &Connection, content: &Content) -> Result<(), Snaps
     Ok(print_row(connection, &titles, row, &json)?)
 }
 
-/// The note behind a restored snapshot of etcd.
-const REVISIONS_CONTINUE: &str = "Revisions go on where the snapshot ends, and so do watches. That is safe only if etcd has \
-    taken no write since. Otherwise remove the directory, and restore with --bump-revision 1000000000.\n";
+/// The note printed after restoring an etcd snapshot.
+const REVISIONS_CONTINUE: &str = "Revisions and watches continue from the snapshot. This is safe only if etcd has accepted \
+     no writes since the snapshot. Otherwise, remove the directory and restore with \
+     --bump-revision 1000000000.\n";
 
 fn restored(restored: &Restored) -> String {
     let Restored {
@@ -197,31 +200,33 @@ fn restored(restored: &Restored) -> String {
     } = restored;
     let dir = data_dir.display();
     let same_file =
-        "Restore the other members from the same file by the same flags, then start all".into();
+        "Restore the other members from the same file with the same flags, then start them all".into();
     let (next, note) = match origin {
         Origin::Backup => (same_file, ""),
         Origin::Etcd => (same_file, REVISIONS_CONTINUE),
         Origin::Archive { moment, history } => {
             let how = match history {
-                Some(history) => format!("`--history {history}` in place of a moment"),
+                Some(history) => format!("`--history {history}` instead of a point in time"),
                 None => {
-                    "--read-only and the same point in time. All must print the same cluster id"
+                    "--read-only and the same point in time. All members must print the same \
+                     cluster ID"
                         .into()
                 }
             };
             let next = format!(
-                "It has the keys of {moment}.\n\
-                 Each other member needs its own restore, with its name, peer URL and data directory, and with {how}.\n\
-                 Once all are restored, start them with the flags that they had"
+                "It contains the keys as of {moment}.\n\
+                 Restore each of the other members with its own name, peer URL and data directory, and with {how}.\n\
+                 Then start all members with their previous flags"
             );
             (
                 next,
-                "A witness is not restored: add it anew afterwards, with `little-raft member add NAME --witness`.\n",
+                "Witnesses are not restored; add them again with `little-raft member add NAME \
+                 --witness`.\n",
             )
         }
     };
     format!(
-        "restored: {:x} of cluster {cluster:x}, in {dir}, which begins with revision {revision}\n\
+        "restored: {:x} of cluster {cluster:x}, in {dir}, starting at revision {revision}\n\
          {next}:\n  \
            little-raft serve --data-dir {dir} ...\n{note}",
         id.0

@@ -1,4 +1,4 @@
-//! Finds the largest deletions in an archive, because an operator seldom knows exactly when keys
+//! Finds the largest deletions in an archive, because an operator rarely knows exactly when keys
 //! were deleted by mistake.
 
 mod bursts;
@@ -25,7 +25,7 @@ use crate::command::Command;
 use crate::command::command::Kind;
 use crate::store::{Store, StoreView};
 
-/// A store that notes what is deleted from it.
+/// A store wrapper that records deletions.
 struct Watched {
     store: Store,
     since: SystemTime,
@@ -33,7 +33,7 @@ struct Watched {
     bursts: Bursts,
 }
 
-/// Returns a list of the largest deletions since a time, oldest first.
+/// Lists the largest deletions after `since`, oldest first.
 pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, PastError> {
     let dir = WorkDir::temporary(&env::temp_dir()).map_err(PastError::Directory)?;
     let _sign = progress::busy("replaying");
@@ -54,8 +54,8 @@ pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, PastEr
         past.history,
     );
     let mut text = match bursts.len() {
-        0 => format!("history {history} has no deletion from {from} to {to}\n"),
-        _ => format!("the largest deletions of history {history} from {from} to {to}:\n"),
+        0 => format!("timeline {history} has no deletions from {from} to {to}\n"),
+        _ => format!("largest deletions on timeline {history} from {from} to {to}:\n"),
     };
     text.extend(bursts.iter().map(describe));
     Ok(text)
@@ -76,7 +76,7 @@ fn describe(burst: &Burst) -> String {
         what += " (lease expired or revoked)";
     }
     let before = burst.revision_before;
-    format!("  {time}: {what}; the moment before is --revision {before}\n")
+    format!("  {time}: {what}; the preceding state is --revision {before}\n")
 }
 
 fn cause(command: Bytes) -> Cause {
@@ -96,7 +96,7 @@ impl RawStateMachine for Watched {
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<()> {
         let before = self.store.revision();
-        // A rejected command deletes nothing, and a failure of the store fails the next commit.
+        // A rejected command deletes nothing, and a store failure is reported by the next commit.
         drop(self.store.apply(command.clone(), context)?);
         let (keys, time) = (
             self.store.deleted_after(before),

@@ -1,6 +1,7 @@
-//! The file of a backup: the store's snapshot, zeros up to a multiple of 512 bytes, and the SHA-256 of everything
-//! before it. etcd's backups have the same frame, by which its clients recognize a complete file. Their content is
-//! [another one](etcd), which can be restored as well.
+//! The backup file format: a store snapshot, zero padding to a multiple of 512 bytes, and a SHA-256
+//! checksum of everything before it. etcd's backups use the same framing, which its clients rely on
+//! to recognize a complete file. Their contents are in [a different format](etcd), which can also
+//! be restored.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, Write};
@@ -17,8 +18,8 @@ use crate::store::{Store, StoreView, Summary, summary};
 const BLOCK_BYTES: u64 = 512;
 const HASH_BYTES: u64 = 32;
 const BUFFER_BYTES: usize = 256 << 10;
-const NO_HASH: &str = "it is etcd's, and has no SHA-256 at its end; if it was copied from the data directory of an etcd \
-    that was stopped, add --skip-hash-check";
+const NO_HASH: &str = "this etcd database has no SHA-256 checksum; if it was copied from the data directory of \
+     a stopped etcd, add --skip-hash-check";
 
 /// A summary of a backup file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +30,7 @@ pub struct Content {
     pub bytes: u64,
 }
 
-/// A backup file that was read to its end and checked: one of ours, or one of etcd.
+/// A backup file, in Little Raft's or etcd's format, that has been fully read and verified.
 #[derive(Debug)]
 pub struct Backup {
     /// The summary of the file.
@@ -46,7 +47,8 @@ enum Format {
 /// Writes a complete backup file.
 ///
 /// # Errors
-/// If the store can't be read, or `out` can't be written.
+///
+/// Returns an error if the store cannot be read or `out` cannot be written.
 pub fn write(view: &mut StoreView, out: &mut dyn Write) -> io::Result<()> {
     let mut out = Hashed {
         inner: out,
@@ -60,22 +62,22 @@ pub fn write(view: &mut StoreView, out: &mut dyn Write) -> io::Result<()> {
     out.inner.write_all(&hash)
 }
 
-/// The arguments that name a backup.
+/// The arguments that specify a backup.
 #[derive(Args, Clone, Debug)]
 pub struct BackupArgs {
-    /// Backup file. It can be a snapshot of etcd 3.4 to 3.7, too. `restore` also takes the URL of an archive.
+    /// Backup file, or a snapshot from etcd 3.4 to 3.7. `restore` also accepts an archive URL.
     pub file: PathBuf,
-    /// Accept a file without a SHA-256 at its end: a copy of member/snap/db from the data directory of an etcd that was
-    /// stopped
+    /// Accept a file without a SHA-256 checksum, such as member/snap/db copied from a stopped etcd
     #[arg(long)]
     pub skip_hash_check: bool,
 }
 
 impl Backup {
-    /// Reads a file to its end, and checks all of it.
+    /// Opens a backup file and verifies all of its contents.
     ///
     /// # Errors
-    /// If it can't be read, is no backup, is cut off, or is damaged.
+    ///
+    /// Returns an error if the file is unreadable, truncated, corrupt or not a backup.
     pub fn open(args: &BackupArgs) -> io::Result<Self> {
         let mut file = File::open(&args.file)?;
         let bytes = file.metadata()?.len();
@@ -85,7 +87,7 @@ impl Backup {
             _ if args.skip_hash_check && is_etcds => {}
             true => check_hash(&mut file, bytes)?,
             false if is_etcds && bytes % BLOCK_BYTES == 0 => return Err(damaged(NO_HASH)),
-            false => return Err(damaged("it is no backup, or not all of one")),
+            false => return Err(damaged("not a backup, or truncated")),
         }
         let (summary, format) = if is_etcds {
             let hash_bytes = if has_hash { HASH_BYTES } else { 0 };
@@ -100,15 +102,17 @@ impl Backup {
         Ok(Self { content, format })
     }
 
-    /// Returns whether it is a snapshot of etcd.
+    /// Returns whether the backup is an etcd snapshot.
     pub fn is_etcds(&self) -> bool {
         matches!(self.format, Format::Etcd(_))
     }
 
-    /// Replaces the content of a store. It takes effect with the store's next commit.
+    /// Replaces the contents of `store` with the backup. The change takes effect at the store's
+    /// next commit.
     ///
     /// # Errors
-    /// If the file can't be read any more, or the store can't be written.
+    ///
+    /// Returns an error if the file cannot be read or the store cannot be written.
     pub fn restore(self, store: &mut Store) -> io::Result<()> {
         match self.format {
             Format::Ours(file) => store.restore(&mut reader(file, "restoring")?),
@@ -120,26 +124,28 @@ impl Backup {
         }
     }
 
-    /// Writes the same as a snapshot of etcd into an empty file, which can be read as well.
+    /// Writes the backup as an etcd snapshot to `out`, which must be empty and also opened for
+    /// reading.
     ///
     /// # Errors
-    /// If one of the files can't be read or written.
+    ///
+    /// Returns an error if an I/O operation fails.
     pub fn write_for_etcd(self, out: &mut File) -> io::Result<()> {
         match self.format {
             Format::Ours(file) => etcd::write(&mut reader(file, "converting")?, out),
-            Format::Etcd(_) => Err(io::Error::other("it is a snapshot of etcd already")),
+            Format::Etcd(_) => Err(io::Error::other("the backup is already an etcd snapshot")),
         }
     }
 }
 
-/// Reads a file from its beginning, and shows how far that is.
+/// Rewinds a file and wraps it in a reader with a progress bar.
 fn reader(mut file: File, what: &'static str) -> io::Result<impl Read> {
     file.rewind()?;
     let bar = progress::bytes(what, file.metadata()?.len());
     Ok(bar.wrap_read(BufReader::with_capacity(BUFFER_BYTES, file)))
 }
 
-/// Checks the SHA-256 at the end of a file.
+/// Verifies the SHA-256 checksum at the end of a file.
 fn check_hash(file: &mut File, bytes: u64) -> io::Result<()> {
     let read = progress::bytes("checking", bytes).wrap_read(file);
     let mut whole = BufReader::with_capacity(BUFFER_BYTES, read).take(bytes - HASH_BYTES);
@@ -149,7 +155,7 @@ fn check_hash(file: &mut File, bytes: u64) -> io::Result<()> {
     whole.into_inner().read_to_end(&mut expected)?;
     match hash.finalize()[..] == expected[..] {
         true => Ok(()),
-        false => Err(damaged("its SHA-256 is wrong")),
+        false => Err(damaged("SHA-256 checksum mismatch")),
     }
 }
 

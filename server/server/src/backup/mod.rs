@@ -1,4 +1,5 @@
-//! Backups of the store in a file, and its past in an archive: saved from a running replica, checked, and restored into a new cluster.
+//! Backups and point-in-time recovery: saves and verifies backup files, and restores a backup or an
+//! archive into a new cluster.
 
 mod archive;
 pub mod bump;

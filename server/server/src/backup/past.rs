@@ -1,4 +1,4 @@
-//! A store at a moment of an archive, in a temporary directory.
+//! Reconstructs the store at a point in time from an archive, in a temporary directory.
 
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::Path;
@@ -16,33 +16,33 @@ use crate::store::{Store, StoreError};
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// The flags that choose a moment of the store's archive.
+/// The flags that select a point in time in the archive.
 #[derive(Args, Clone, Debug)]
 pub struct PastArgs {
-    /// The moment by its time.
+    /// The flags that select it by timestamp.
     #[command(flatten)]
     pub moment: MomentArgs,
-    /// Revision of the archive, in place of --at: the last state in which it was current.
+    /// Revision to use instead of --at; selects the last state in which this revision was current.
     #[arg(long, conflicts_with_all = ["at", "at_cluster_time"])]
     pub revision: Option<u64>,
 }
 
-/// The error that kept a moment from being replayed.
+/// An error from replaying an archive to a point in time.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PastError {
-    /// The archive can't give the moment.
+    /// The archive cannot be replayed to the requested point in time.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// There is no place for the store.
-    #[error("can't make a temporary directory: {0}")]
+    /// The temporary directory cannot be created.
+    #[error("cannot create a temporary directory: {0}")]
     Directory(io::Error),
-    /// The store can't be created.
+    /// The store cannot be created.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// A store at a moment. Its file is removed when this is dropped.
+/// A store at a point in time. Its file is removed on drop.
 pub(super) struct PastStore {
     pub past: Past<Store>,
     _dir: WorkDir,
@@ -53,7 +53,8 @@ impl PastArgs {
         self.moment.has_time() || self.moment.from_history.is_some() || self.revision.is_some()
     }
 
-    /// Replays the chosen moment, or the beginning of a restored history. The temporary directory is made in `parent`.
+    /// Replays the archive to the selected point in time, or to the start of the timeline
+    /// `begin_of`. The temporary directory is created in `parent`.
     pub(super) fn replay(
         &self,
         archive: &Archive,
@@ -72,7 +73,7 @@ impl PastArgs {
     }
 }
 
-/// Creates the store for one attempt of a replay, and removes the files of the previous attempt.
+/// Creates the store for one replay attempt, removing the files of the previous attempt.
 pub(super) fn empty_store(dir: &WorkDir) -> io::Result<Store> {
     let attempt = dir.path().join("store");
     if attempt.exists() {
@@ -87,16 +88,17 @@ impl PastStore {
         self.past.machine().revision()
     }
 
-    /// Says which moment this is.
+    /// Describes the point in time for the user.
     pub fn describe(&self) -> String {
         let (time, history) = (Utc(self.past.time), self.past.history);
         format!(
-            "revision {} at {time}, of history {history}",
+            "revision {} at {time}, on timeline {history}",
             self.revision()
         )
     }
 
-    /// Replaces the content of another store by this one's. It takes effect with that store's next commit.
+    /// Replaces the contents of `store` with those of this store. The change takes effect at the
+    /// next commit of `store`.
     pub fn copy_into(&self, store: &mut Store) -> io::Result<()> {
         let (mut view, (from, to)) = (self.past.machine().snapshot()?, io::pipe()?);
         thread::scope(|scope| {
@@ -105,8 +107,8 @@ impl PastStore {
                 view.write_to(&mut to).and_then(|()| to.flush())
             });
             let restored = store.restore(&mut BufReader::with_capacity(BUFFER_BYTES, from));
-            // A failure at one end of the pipe breaks the other. The first one says why.
-            match writing.join().expect("a view doesn't panic") {
+            // A failure at one end of the pipe also breaks the other end, so report the root cause.
+            match writing.join().expect("snapshot writer should not panic") {
                 Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
                 _ => restored,
             }

@@ -1,12 +1,14 @@
-//! Restores a backup, or a moment of an archive, into the data directory of one member of a new cluster.
+//! Restores a backup, or a point in time from an archive, into the data directory of one member of
+//! a new cluster.
 //!
-//! The backup lacks what the old cluster acknowledged after the backup was saved. So the new cluster is another one.
-//! Its revisions rise above all that the old cluster may have shown, and earlier revisions can't be read any more
-//! (P59). Revisions stay only for a snapshot of etcd, since etcd is stopped for good before its last snapshot.
+//! A backup lacks the writes that the old cluster acknowledged after it was saved, so the restored
+//! cluster gets a new identity. Its revisions are bumped above any that the old cluster may have
+//! served, and earlier revisions are treated as compacted. Revisions are preserved only for an etcd
+//! snapshot, because etcd is shut down permanently before its final snapshot is taken.
 //!
-//! The directory is created under a temporary name, and renamed when it is complete. After a crash there is either no data
-//! directory or a complete one. A directory that exists and is empty may be a mounted volume, which can't be replaced: it is
-//! filled from a temporary directory inside.
+//! The directory is built under a temporary name and renamed when complete, so a crash leaves
+//! either no data directory or a complete one. An existing empty directory may be a mount point,
+//! which cannot be replaced, so it is populated from a temporary subdirectory.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -26,30 +28,32 @@ use crate::config::{ConfigError, MemberArgs};
 use crate::data_dir::{self, log_dir, store_file};
 use crate::store::{Store, StoreError};
 
-/// The arguments of `snapshot restore`. The flags are etcdutl's.
+/// The arguments of `snapshot restore`. The flags match those of etcdutl.
 #[derive(Args, Clone, Debug)]
 pub struct RestoreArgs {
     /// The backup.
     #[command(flatten)]
     pub backup: BackupArgs,
-    /// The identity of the member. Name and peer URL differ for each member, the other flags are the same. `serve`
-    /// gets the same flags.
+    /// The identity of the member. The name and peer URL differ between members, and the other
+    /// flags are the same. Pass the same flags to `serve`.
     #[command(flatten)]
     pub member: MemberArgs,
-    /// Data directory to create, or an empty one [default: NAME.little-raft]
+    /// Data directory to restore into; must be missing or empty [default: NAME.little-raft]
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
-    /// Number to add to all revisions, so that none that a client remembers is used again: more than the writes that
-    /// are lost. Earlier revisions count as compacted [default: 1000000000; for a snapshot of etcd, revisions stay]
+    /// Amount to add to the revision so that clients never see a revision reused; must exceed the
+    /// number of lost writes. Earlier revisions are marked compacted [default: 1000000000; no bump
+    /// for an etcd snapshot]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=BUMP_MAX))]
     pub bump_revision: Option<u64>,
-    /// Accepted for compatibility with etcdutl; it is always on.
+    /// Accepted for compatibility with etcdutl; always enabled.
     #[arg(long)]
     pub mark_compacted: bool,
-    /// The moment, if the backup is an archive.
+    /// The point in time, if restoring from an archive.
     #[command(flatten)]
     pub moment: PastArgs,
-    /// History that the restore of the first member has opened and printed. The other members get it in place of a moment.
+    /// Timeline ID printed by the restore of the first member. Pass it for the other members
+    /// instead of a point in time.
     #[arg(long, value_name = "ID", conflicts_with_all = ["at", "at_cluster_time", "revision", "from_history"])]
     pub history: Option<HistoryId>,
     /// Whether to write the data directory and the archive.
@@ -58,7 +62,7 @@ pub struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    /// Returns the URL of the archive, if the backup is one.
+    /// Returns the archive URL, if the source is an archive.
     fn archive_url(&self) -> Result<Option<&str>, RestoreError> {
         let source = &self.backup.file;
         match source
@@ -83,84 +87,88 @@ impl RestoreArgs {
     }
 }
 
-/// The name of a temporary directory, or its ending.
+/// The name, or name suffix, of the temporary directory.
 const RESTORING: &str = "restoring";
 
-/// The error that prevented a restore.
+/// An error from restoring a backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    /// The settings can't be used.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The backup can't be used.
+    /// The backup file is unreadable or invalid.
     #[error("{}: {source}", path.display())]
     File {
         /// The backup file.
         path: PathBuf,
-        /// The error.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A moment was chosen, and the backup is no archive.
-    #[error("{} is no archive, so it has no moments; an archive is a URL like s3://bucket/prefix, or a directory", .0.display())]
+    /// A point in time was specified, but the source is not an archive.
+    #[error("{} is not an archive, so a point in time cannot be selected; an archive is a URL \
+         such as s3://bucket/prefix, or a directory", .0.display())]
     NoArchive(PathBuf),
-    /// The archive can't give the moment.
+    /// The archive cannot be replayed to the requested point in time.
     #[error(transparent)]
     Past(#[from] PastError),
-    /// The data directory has something in it.
-    #[error("{} exists already and isn't empty; name a new data directory", .0.display())]
+    /// The data directory is not empty.
+    #[error("{} already exists and is not empty; specify a new data directory", .0.display())]
     Exists(PathBuf),
-    /// The data directory can't be created.
-    #[error("can't make {}: {source}", path.display())]
+    /// The data directory cannot be created.
+    #[error("cannot create {}: {source}", path.display())]
     DataDir {
         /// The data directory.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The store can't be created.
+    /// The store cannot be created.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The log can't be created.
+    /// The log cannot be created.
     #[error(transparent)]
     Group(#[from] little_raft_tools::RecoverError),
 }
 
-/// A restored member, which can be started.
+/// A restored member that is ready to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// Its id.
+    /// The member ID.
     pub id: ReplicaId,
-    /// The id of the new cluster.
+    /// The ID of the new cluster.
     pub cluster: u64,
-    /// Its data directory.
+    /// The member's data directory.
     pub data_dir: PathBuf,
     /// The first revision of the new cluster.
     pub revision: i64,
-    /// Where its data came from.
+    /// The source of the data.
     pub origin: Origin,
 }
 
 /// The origin of a restored member's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A file. Its revisions were raised.
+    /// A backup file, restored with bumped revisions.
     Backup,
-    /// A snapshot of etcd, whose revisions stay. Watches go on, if etcd has taken no write since.
+    /// An etcd snapshot, restored with its revisions preserved. Watches can resume if etcd has
+    /// accepted no writes since the snapshot.
     Etcd,
-    /// A moment of an archive.
+    /// A point in time in an archive.
     Archive {
-        /// The moment, in words.
+        /// A description of the point in time.
         moment: String,
-        /// The history of the new cluster, unless the archive is read-only.
+        /// The timeline of the new cluster, or `None` if the archive is read-only.
         history: Option<HistoryId>,
     },
 }
 
-/// Runs the whole restore in a temporary directory, and describes what it would bring back.
+/// Performs a trial restore in a temporary directory and returns a description of the restored
+/// data.
 ///
 /// # Errors
-/// Those of [`restore`].
+///
+/// Returns the same errors as [`restore`].
 pub fn check(args: &RestoreArgs) -> Result<String, RestoreError> {
     let mut args = args.clone();
     args.access.dry_run = true;
@@ -171,16 +179,17 @@ pub fn check(args: &RestoreArgs) -> Result<String, RestoreError> {
 /// Creates a data directory from a backup.
 ///
 /// # Errors
-/// If there is something in the data directory, or it can't be created from this backup with these settings. A failed
-/// restore leaves no data directory.
+///
+/// Returns an error if the data directory is not empty, or cannot be created from this backup and
+/// configuration. A failed restore leaves no data directory behind.
 pub fn restore(args: &RestoreArgs) -> Result<Restored, RestoreError> {
     let (unfinished, restored, _) = build(args, begin)?;
     finish(&unfinished.keep(), &restored.data_dir)?;
     Ok(restored)
 }
 
-/// Restores the member into the directory that `work_dir` creates for its data directory. Also
-/// returns a description of the content.
+/// Restores the member into a temporary directory created by `work_dir`. Also returns a description
+/// of the restored data.
 fn build(
     args: &RestoreArgs,
     work_dir: fn(&Path) -> io::Result<WorkDir>,
@@ -212,7 +221,8 @@ fn build(
     Ok((dir, restored, content))
 }
 
-/// The new cluster's id, its first revision, the origin of its data, and a description of it.
+/// The new cluster's ID, its first revision, the source of its data, and a description of that
+/// data.
 type Made = (u64, i64, Origin, String);
 
 fn from_file(
@@ -266,7 +276,7 @@ fn from_archive(
     ))
 }
 
-/// Makes the log and the store of a member in `dir`, and returns its cluster's id.
+/// Creates a member's log and store in `dir` and returns the cluster ID.
 fn make(
     args: &RestoreArgs,
     dir: &Path,
@@ -278,7 +288,7 @@ fn make(
     let filled = fill(&mut store).and_then(|()| store.commit(position, &library));
     filled.map_err(|source| match source.kind() {
         io::ErrorKind::InvalidData => args.of_file(source),
-        // A full disk is not the backup's fault.
+        // Do not attribute errors such as a full disk to the backup.
         _ => RestoreError::DataDir {
             path: args.data_dir(),
             source,
@@ -287,7 +297,7 @@ fn make(
     Ok(cluster)
 }
 
-/// Creates the temporary directory. The files of an earlier attempt are removed.
+/// Creates the temporary directory, removing leftovers from an earlier attempt.
 fn begin(data_dir: &Path) -> io::Result<WorkDir> {
     let unfinished = match data_dir.exists() {
         true => data_dir.join(RESTORING),
@@ -304,9 +314,10 @@ fn begin(data_dir: &Path) -> io::Result<WorkDir> {
     })
 }
 
-/// Returns whether somebody may need what is in the directory. If it can't be read, that counts as well.
+/// Returns whether the directory contains files that may be needed. An unreadable directory is
+/// treated as non-empty.
 fn holds_something(dir: &Path) -> bool {
-    // A new volume has the second.
+    // A freshly formatted volume contains `lost+found`.
     let is_ours = |name: &OsStr| name == RESTORING || name == "lost+found";
     match fs::read_dir(dir) {
         Ok(mut entries) => entries.any(|entry| entry.map_or(true, |entry| !is_ours(&entry.file_name()))),
@@ -314,7 +325,8 @@ fn holds_something(dir: &Path) -> bool {
     }
 }
 
-/// Gives the complete directory its final name. The files in it are flushed already, but their names are not.
+/// Renames the completed directory to its final name. Its files are already synced, but the
+/// directory entries are not.
 fn finish(unfinished: &Path, data_dir: &Path) -> Result<(), RestoreError> {
     let flushed = File::open(unfinished).and_then(|dir| dir.sync_all());
     let renamed = flushed.and_then(|()| match unfinished.parent() == Some(data_dir) {
@@ -327,7 +339,8 @@ fn finish(unfinished: &Path, data_dir: &Path) -> Result<(), RestoreError> {
     })
 }
 
-/// Moves everything out of the temporary directory. The log comes first: without the store, it doesn't start.
+/// Moves the contents of the temporary directory into its parent. The log is moved first, because a
+/// member with a log but no store refuses to start.
 fn move_up(unfinished: &Path, data_dir: &Path) -> io::Result<()> {
     for part in [log_dir, store_file] {
         data_dir::rename(&part(unfinished), &part(data_dir))?;

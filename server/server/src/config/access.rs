@@ -1,20 +1,21 @@
-//! The flags that restrict who may ask, and for what.
+//! Flags that restrict client access.
 
 use clap::{ArgAction, Args};
 
 use super::listed;
 
-/// The restrictions of the client ports.
+/// Access restrictions for the client ports.
 #[derive(Args, Clone, Debug)]
 pub struct AccessArgs {
-    /// Web pages whose scripts may ask this server, like `https://app.example.com`, separated by commas; * stands for all [default: none]
+    /// Comma-separated origins allowed for CORS, such as `https://app.example.com`; * allows all
+    /// [default: none]
     #[arg(long)]
     pub cors: Option<String>,
-    /// Host names by which clients may ask with HTTP and without TLS, separated by commas; * stands for all [default: all; for
-    /// --listen-page-urls, the names in this member's URLs]
+    /// Comma-separated host names accepted in HTTP requests without TLS; * allows all [default:
+    /// all; for --listen-page-urls, the hosts in this member's URLs]
     #[arg(long)]
     pub host_whitelist: Option<String>,
-    /// Answer JSON at /v3/.
+    /// Enable the JSON gateway at /v3/.
     #[arg(
         long,
         default_value_t = true,
@@ -24,33 +25,33 @@ pub struct AccessArgs {
         action = ArgAction::Set
     )]
     pub enable_grpc_gateway: bool,
-    /// Most calls under way on one connection; 0 and more than 10000 stand for 10000.
+    /// Maximum number of concurrent streams per connection; 0 or a value above 10000 means 10000.
     #[arg(long, default_value_t = 0)]
     pub max_concurrent_streams: u32,
-    /// Most members that are added as learners.
-    #[arg(long, default_value_t = 1)]
+    /// Maximum number of learners in the cluster.
+    #[arg(long, default_value_t = 1, help_heading = "Clustering")]
     pub max_learners: usize,
-    /// The name of that flag in etcd 3.5.
+    /// The etcd 3.5 name of the previous flag.
     #[arg(long, hide = true)]
     pub experimental_max_learners: Option<usize>,
 }
 
-/// The checked restrictions of the client ports.
+/// Validated access restrictions for the client ports.
 #[derive(Clone, Debug)]
 pub struct Access {
-    /// The web pages whose scripts may ask.
+    /// The origins allowed for CORS.
     pub origins: AllowList,
-    /// The host names by which clients may ask with HTTP and without TLS.
+    /// The host names accepted in HTTP requests without TLS.
     pub hosts: AllowList,
-    /// Whether the JSON gateway is there.
+    /// Whether the JSON gateway is enabled.
     pub has_gateway: bool,
-    /// The most calls under way on one connection, if the operator has set a limit.
+    /// The maximum number of concurrent requests per connection, if configured.
     pub calls_max: Option<u32>,
-    /// The most learners. A learner costs a leader as much as a voter.
+    /// The maximum number of learners. A learner puts as much load on the leader as a voter.
     pub learners_max: usize,
 }
 
-/// The names in a flag. Capitals make no difference.
+/// A case-insensitive list of allowed names.
 #[derive(Clone, Debug)]
 pub struct AllowList(Vec<String>);
 
@@ -77,12 +78,12 @@ impl AllowList {
         !self.0.is_empty()
     }
 
-    /// Returns whether the list has this very name.
+    /// Returns whether the list contains `name` explicitly.
     pub fn names(&self, name: &str) -> bool {
         self.0.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
     }
 
-    /// Returns whether the list has this name, or `*`.
+    /// Returns whether the list contains `name` or `*`.
     pub fn allows(&self, name: &str) -> bool {
         self.names(name) || self.names("*")
     }

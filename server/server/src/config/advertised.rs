@@ -1,12 +1,13 @@
-//! The URLs that are published to clients.
+//! The URLs advertised to clients.
 
 use std::net::{IpAddr, UdpSocket};
 
 use super::InitialMember;
 use super::urls::Url;
 
-/// Returns the URL at which clients reach this server. One that listens on all addresses is reached where its peers reach it
-/// or, if those are all on this machine, at the address from which this machine sends, as in etcd.
+/// Returns the client URL to advertise. As in etcd, a wildcard listen address is replaced by the
+/// host of the peer URL or, if that is a loopback address, by the address of the default route's
+/// interface.
 pub(super) fn url(listens: Url<'_>, own: &InitialMember) -> String {
     let scheme = if listens.is_tls { "https" } else { "http" };
     let (host, port) = halves(listens.authority);
@@ -25,7 +26,7 @@ fn halves(authority: &str) -> (&str, &str) {
     authority.rsplit_once(':').unwrap_or((authority, ""))
 }
 
-/// Returns whether only this machine reaches itself at `host`.
+/// Returns whether `host` is a loopback name or address.
 pub(crate) fn is_loopback(host: &str) -> bool {
     let is_localhost = host.eq_ignore_ascii_case("localhost");
     literal(host).map_or(is_localhost, |address| address.is_loopback())
@@ -35,10 +36,11 @@ fn literal(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-/// Returns the address from which this machine sends to others.
+/// Returns the source address that this host uses for outgoing traffic.
 fn sender() -> Option<String> {
     let socket = UdpSocket::bind(("0.0.0.0", 0)).ok()?;
-    // This sends nothing, but chooses the route. The address is reserved for documentation.
+    // Connecting a UDP socket selects a route without sending anything. The address is reserved for
+    // documentation.
     socket.connect(("192.0.2.1", 9)).ok()?;
     let address = socket.local_addr().ok()?;
     Some(address.ip().to_string())
@@ -66,10 +68,10 @@ mod tests {
             ("https://[0::0]:2379", "https://db1:2379"),
             ("http://10.0.0.1:2379", "http://10.0.0.1:2379"),
         ] {
-            let listens = parse("--listen-client-urls", listens).expect("it is a URL");
+            let listens = parse("--listen-client-urls", listens).expect("URL should be valid");
             assert_eq!(url(listens, &elsewhere), published);
         }
-        let all = parse("--listen-client-urls", "http://0.0.0.0:2379").expect("it is a URL");
+        let all = parse("--listen-client-urls", "http://0.0.0.0:2379").expect("URL should be valid");
         let alone = url(all, &own("localhost:2380"));
         assert!(
             !alone.contains("0.0.0.0") && alone.ends_with(":2379"),

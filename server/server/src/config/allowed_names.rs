@@ -1,4 +1,4 @@
-//! The names in certificates, and the flags that allow only some of them.
+//! Allow lists for the names in certificates.
 
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
@@ -7,17 +7,17 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::listed;
 
-/// The names of which a certificate must have one, separated by commas.
+/// A comma-separated list of names, of which a certificate must match one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllowedNames {
-    /// Its common name is one of these.
+    /// Allowed common names.
     Common(String),
-    /// It is valid for one of these host names or IP addresses.
+    /// Allowed host names or IP addresses.
     Hosts(String),
 }
 
 impl AllowedNames {
-    /// Returns whether a certificate, in DER, has one of the names.
+    /// Returns whether a DER-encoded certificate matches one of the names.
     pub(crate) fn allow(&self, certificate: &[u8]) -> bool {
         match self {
             Self::Common(names) => {
@@ -31,7 +31,8 @@ impl AllowedNames {
     }
 }
 
-/// Returns the common name of a certificate in DER. Of several, the last one counts, as in etcd.
+/// Returns the common name of a DER-encoded certificate. As in etcd, the last one is used if there
+/// are several.
 pub(crate) fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let name = certificate.subject().iter_common_name().last()?;
@@ -44,7 +45,8 @@ fn is_valid_for(certificate: &[u8], host: &ServerName<'_>) -> bool {
     parsed.is_ok_and(|certificate| verify_server_name(&certificate, host).is_ok())
 }
 
-/// Returns whether a certificate has this very text among its host names, such as `*.example.com`.
+/// Returns whether a certificate lists the literal `pattern`, such as `*.example.com`, as a DNS
+/// name.
 fn has_pattern(certificate: &[u8], pattern: &str) -> bool {
     X509Certificate::from_der(certificate).is_ok_and(|(_, certificate)| {
         let names = certificate.subject_alternative_name().ok().flatten();

@@ -1,4 +1,4 @@
-//! The flag for the kind of tokens.
+//! The `--auth-token` flag.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,38 +6,38 @@ use std::time::Duration;
 use jsonwebtoken::Algorithm;
 use little_raft_cli::times;
 
-/// The kind of tokens that users get for their password.
+/// The type of token issued after password authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthToken {
-    /// Only the cluster can make and check them.
+    /// Tokens that only the cluster can issue and verify.
     Simple,
-    /// They are signed with keys that are given.
+    /// JWTs signed with keys that the operator provides.
     Jwt(JwtArgs),
 }
 
-/// The settings of signed tokens.
+/// JWT options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtArgs {
-    /// The method.
+    /// The signing algorithm.
     pub sign_method: Algorithm,
-    /// The file with the key that checks tokens.
+    /// The file containing the verification key.
     pub public: Option<PathBuf>,
-    /// The file with the key that signs tokens.
+    /// The file containing the signing key.
     pub private: Option<PathBuf>,
-    /// The time for which a token counts.
+    /// The token lifetime.
     pub ttl: Duration,
 }
 
 const METHODS: &str =
     "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384 or HS512";
 
-/// Reads the value of --auth-token.
+/// Parses the value of `--auth-token`.
 pub(super) fn auth_token(text: &str) -> Result<AuthToken, String> {
     let mut options = text.split(',');
     match options.next() {
         Some("simple") => return Ok(AuthToken::Simple),
         Some("jwt") => {}
-        _ => return Err("it is simple, or jwt with its options".into()),
+        _ => return Err("expected simple, or jwt followed by options".into()),
     }
     let mut sign_method = None;
     let mut args = JwtArgs {
@@ -54,15 +54,15 @@ pub(super) fn auth_token(text: &str) -> Result<AuthToken, String> {
             "sign-method" => sign_method = value.parse().ok(),
             "ttl" => {
                 let ttl = times::duration(value).filter(|ttl| !ttl.is_zero());
-                args.ttl = ttl.ok_or("its ttl is a time like 5m")?;
+                args.ttl = ttl.ok_or("ttl must be a duration such as 5m")?;
             }
             _ => {
                 let known = "pub-key, priv-key, sign-method and ttl";
-                return Err(format!("{name} is no option of jwt: these are {known}"));
+                return Err(format!("unknown jwt option {name}; valid options are {known}"));
             }
         }
     }
-    args.sign_method = sign_method.ok_or_else(|| format!("its sign-method is {METHODS}"))?;
+    args.sign_method = sign_method.ok_or_else(|| format!("sign-method must be {METHODS}"))?;
     Ok(AuthToken::Jwt(args))
 }
 
@@ -82,13 +82,13 @@ mod tests {
         assert_eq!(auth_token(text), Ok(AuthToken::Jwt(expected)));
         assert_eq!(auth_token("simple"), Ok(AuthToken::Simple));
         for (text, reason) in [
-            ("", "it is simple, or jwt"),
-            ("jwt", "its sign-method is RS256, "),
-            ("jwt,sign-method=ES512", "its sign-method is RS256, "),
-            ("jwt,sign-method=RS256,ttl=soon", "its ttl is a time"),
-            ("jwt,sign-method=RS256,key=x", "key is no option of jwt"),
+            ("", "expected simple, or jwt"),
+            ("jwt", "sign-method must be RS256, "),
+            ("jwt,sign-method=ES512", "sign-method must be RS256, "),
+            ("jwt,sign-method=RS256,ttl=soon", "ttl must be a duration"),
+            ("jwt,sign-method=RS256,key=x", "unknown jwt option key"),
         ] {
-            let error = auth_token(text).expect_err("it is wrong");
+            let error = auth_token(text).expect_err("value should be rejected");
             assert!(error.contains(reason), "{text}: {error}");
         }
     }

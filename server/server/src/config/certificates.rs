@@ -1,4 +1,4 @@
-//! The certificates of the client port, as etcd's flags name them.
+//! TLS flags for the client ports, named as in etcd.
 
 use std::path::{Path, PathBuf};
 
@@ -9,16 +9,17 @@ use super::AllowedNames;
 /// The certificates for https:// client URLs.
 #[derive(Args, Clone, Debug)]
 pub struct ClientCertificateArgs {
-    /// Certificate for https:// client URLs, with those between it and its root: a PEM file, read anew for each client.
+    /// Server certificate chain for https:// client URLs (PEM); reloaded for each connection.
     #[arg(long, requires = "key_file")]
     pub cert_file: Option<PathBuf>,
-    /// Key of --cert-file: a PEM file.
+    /// Private key for --cert-file (PEM).
     #[arg(long, requires = "cert_file")]
     pub key_file: Option<PathBuf>,
-    /// Accept only clients with a certificate that one of these has signed: a PEM file.
+    /// CA certificates (PEM); clients must present a certificate signed by one of them.
     #[arg(long)]
     pub trusted_ca_file: Option<PathBuf>,
-    /// Take the common name in a client's certificate for the name of its user, if it sends no token. This needs --trusted-ca-file.
+    /// Use the common name in a client certificate as the user name if the client sends no token.
+    /// Requires --trusted-ca-file.
     #[arg(
         long,
         requires_if("true", "trusted_ca_file"),
@@ -29,21 +30,22 @@ pub struct ClientCertificateArgs {
         action = ArgAction::Set
     )]
     pub client_cert_auth: bool,
-    /// Accept only clients whose certificate has one of these common names, separated by commas.
+    /// Comma-separated common names; a client certificate must have one of them.
     #[arg(
         long,
         requires = "trusted_ca_file",
         conflicts_with = "client_cert_allowed_hostname"
     )]
     pub client_cert_allowed_cn: Option<String>,
-    /// Accept only clients whose certificate is for one of these host names or IP addresses, separated by commas.
+    /// Comma-separated host names or IP addresses; a client certificate must be valid for one of
+    /// them.
     #[arg(long, requires = "trusted_ca_file")]
     pub client_cert_allowed_hostname: Option<String>,
-    /// Accept no client whose certificate is in this list of revoked ones: a CRL in a PEM or DER file, read anew for each
-    /// client.
+    /// Certificate revocation list for client certificates (PEM or DER); reloaded for each
+    /// connection.
     #[arg(long, requires = "trusted_ca_file")]
     pub client_crl_file: Option<PathBuf>,
-    /// Without --cert-file, make a certificate in the data directory.
+    /// Generate a self-signed certificate in the data directory if --cert-file is not set.
     #[arg(
         long,
         default_value_t = false,
@@ -55,27 +57,27 @@ pub struct ClientCertificateArgs {
     pub auto_tls: bool,
 }
 
-/// The files with the certificates of a port.
+/// The TLS configuration of a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificates {
-    /// The port's own certificate, and those between it and its root.
+    /// The server's certificate chain.
     pub own: PathBuf,
-    /// The key of the port's own certificate.
+    /// The server's private key.
     pub key: PathBuf,
-    /// The certificates that must have signed those of the others. Without them, others need none.
+    /// The CA certificates for verifying clients. If `None`, client certificates are not required.
     pub trusted: Option<PathBuf>,
-    /// The list of revoked certificates.
+    /// The certificate revocation list.
     pub revoked: Option<PathBuf>,
-    /// The names of which a client's certificate must have one.
+    /// The names allowed in client certificates.
     pub allowed: Option<AllowedNames>,
-    /// The numbers of the cipher suites that may be used.
+    /// The IDs of the enabled cipher suites.
     pub cipher_suites: Vec<u16>,
-    /// Whether the server makes its own certificate and key if they are missing.
+    /// Whether the server generates its certificate and key if they are missing.
     pub is_made: bool,
 }
 
 impl ClientCertificateArgs {
-    /// Returns the certificates, or `None` if the flags ask for none.
+    /// Returns the TLS configuration, or `None` if the flags do not enable TLS.
     pub(super) fn certificates(
         &self,
         data_dir: &Path,

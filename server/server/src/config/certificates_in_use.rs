@@ -1,4 +1,4 @@
-//! The certificates on which a member depends, whatever port they are for.
+//! The certificates that a member uses, across all of its ports.
 
 use std::path::PathBuf;
 
@@ -8,17 +8,19 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 
 use super::{ClientPort, PeerCertificateArgs, peer_certificates};
 
-/// The certificates that one flag names.
+/// The certificates configured by one flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateSource {
     /// The flag.
     pub flag: &'static str,
-    /// Their file. `--peer-auto-tls` has none: it makes a certificate for each connection.
+    /// The certificate file. `None` for `--peer-auto-tls`, which generates a certificate for each
+    /// connection.
     pub file: Option<PathBuf>,
 }
 
 impl CertificateSource {
-    /// Returns the certificates that a new connection would use. A file that can't be read has none: each connection reports that.
+    /// Returns the certificates that a new connection would use. An unreadable file yields none;
+    /// that error is reported for each connection.
     pub(crate) fn read(&self) -> Vec<CertificateDer<'static>> {
         let made = || CertificateDer::from_pem_slice(&peer_certificates::make().ok()?.own).ok();
         match &self.file {
@@ -28,12 +30,12 @@ impl CertificateSource {
     }
 }
 
-/// Returns the certificates of these client ports, and those of the peer port if that has TLS.
+/// Returns the certificate sources of the client ports, and of the peer port if it uses TLS.
 pub(super) fn of(
     ports: &[ClientPort],
     peer: Option<&PeerCertificateArgs>,
 ) -> Vec<CertificateSource> {
-    // All client ports have the same.
+    // All client ports share the same certificates.
     let client = ports.iter().find_map(|port| port.certificates.as_ref());
     let mut sources = Vec::new();
     if let Some(client) = client {

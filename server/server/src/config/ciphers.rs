@@ -1,4 +1,4 @@
-//! The versions of TLS and the cipher suites, for clients and between members.
+//! TLS versions and cipher suites for client and peer traffic.
 
 use clap::{Args, ValueEnum};
 use little_raft_net::trust::provider;
@@ -6,21 +6,22 @@ use tokio_rustls::rustls::SupportedCipherSuite;
 
 use super::{ConfigError, listed};
 
-/// The versions of TLS and the cipher suites.
+/// TLS versions and cipher suites.
 #[derive(Args, Clone, Debug)]
 pub struct CipherArgs {
-    /// Oldest version of TLS, for clients and between members.
+    /// Minimum TLS version for client and peer traffic.
     #[arg(long, value_enum, default_value = "TLS1.2")]
     pub tls_min_version: TlsVersion,
-    /// Newest version of TLS, for clients and between members.
+    /// Maximum TLS version for client and peer traffic.
     #[arg(long, value_enum, default_value = "TLS1.3")]
     pub tls_max_version: TlsVersion,
-    /// Cipher suites for TLS 1.2, like TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, separated by commas [default: all that the server has]
+    /// Comma-separated TLS 1.2 cipher suites, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256
+    /// [default: all supported]
     #[arg(long)]
     pub cipher_suites: Option<String>,
 }
 
-/// A version of TLS.
+/// A TLS version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TlsVersion {
     /// TLS 1.2.
@@ -32,7 +33,8 @@ pub enum TlsVersion {
 }
 
 impl CipherArgs {
-    /// Returns the numbers of the suites that may be used. As in etcd, --cipher-suites doesn't restrict TLS 1.3.
+    /// Returns the IDs of the enabled cipher suites. As in etcd, `--cipher-suites` does not
+    /// restrict TLS 1.3.
     pub(super) fn suites(&self) -> Result<Vec<u16>, ConfigError> {
         let mut suites = provider().cipher_suites;
         if let Some(names) = &self.cipher_suites {
@@ -50,18 +52,18 @@ impl CipherArgs {
     }
 }
 
-/// Returns the suites with these names. Unknown names are dropped, as long as one is left.
+/// Returns the suites with these names. Unknown names are ignored as long as at least one is known.
 fn named(
     names: &str,
     all: &[SupportedCipherSuite],
 ) -> Result<Vec<SupportedCipherSuite>, ConfigError> {
     let mut found = Vec::new();
     for wanted in listed(names) {
-        // Go has the names with ChaCha20 also without their hash.
+        // Go also accepts the ChaCha20 names without the hash suffix.
         let is_meant = |suite: &&_| [wanted.into(), format!("{wanted}_SHA256")].contains(&name(suite));
         match all.iter().find(is_meant) {
             Some(suite) => found.push(*suite),
-            None => tracing::warn!("--cipher-suites: this server doesn't have {wanted}"),
+            None => tracing::warn!("--cipher-suites: {wanted} is not supported"),
         }
     }
     if found.is_empty() {
@@ -71,7 +73,7 @@ fn named(
     Ok(found)
 }
 
-/// Returns the name of a suite at IANA.
+/// Returns the IANA name of a suite.
 fn name(suite: &SupportedCipherSuite) -> String {
     let name = suite.suite().as_str().unwrap_or_default();
     name.replace("TLS13_", "TLS_")

@@ -1,43 +1,43 @@
-//! The ports for clients, and what each of them serves.
+//! The client ports and what each one serves.
 
 use std::path::Path;
 
 use super::urls::{listed, parse, resolve, several, socket};
 use super::{Address, Certificates, ConfigError, ServeArgs};
 
-/// A port for clients.
+/// A client port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientPort {
-    /// The flag that names it.
+    /// The flag that configures the port.
     pub flag: &'static str,
-    /// The host in its URL. A socket in the file system has none.
+    /// The host in the port's URL, or `None` for a Unix domain socket.
     pub host: Option<String>,
     /// The address on which the server listens.
     pub address: Address,
-    /// The certificates, if clients can speak TLS here.
+    /// The TLS configuration, if the port accepts TLS.
     pub certificates: Option<Certificates>,
-    /// Whether clients can do without TLS.
+    /// Whether the port accepts plaintext connections.
     pub is_open: bool,
-    /// The things that clients find there.
+    /// The services on this port.
     pub content: Content,
 }
 
-/// The things that clients find at a port.
+/// The services on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// The API, and the pages about the server.
+    /// The API and the monitoring endpoints.
     All,
     /// Only gRPC.
     Grpc,
-    /// All but gRPC.
+    /// Everything except gRPC.
     Http,
-    /// Only the pages about the server.
+    /// Only the monitoring endpoints.
     Metrics,
-    /// The page that shows the group.
+    /// The dashboard.
     Page,
 }
 
-/// Returns all ports that the flags name.
+/// Returns all ports configured by the flags.
 pub(super) fn of(
     args: &ServeArgs,
     data_dir: &Path,
@@ -48,7 +48,8 @@ pub(super) fn of(
         .certificates(data_dir, cipher_suites);
     if certificates.is_none() && args.client_certificates.trusted_ca_file.is_some() {
         tracing::warn!(
-            "--trusted-ca-file has no effect without --cert-file: clients speak no TLS, and need no certificate"
+            "--trusted-ca-file has no effect without --cert-file: TLS is disabled, so clients \
+             need no certificate"
         );
     }
     if args.witness && args.listen_page_urls.is_some() {
@@ -103,7 +104,7 @@ fn client_port(
             } else {
                 "https"
             };
-            tracing::warn!("{flag}: {url} has no TLS; with {with}:// it has");
+            tracing::warn!("{flag}: {url} does not use TLS; use {with}:// to enable it");
         }
         _ => {}
     }
@@ -118,7 +119,8 @@ fn client_port(
     })
 }
 
-/// Joins the URLs of one port. As in etcd, it can be there for clients with TLS and for those without.
+/// Merges URLs that refer to the same port. As in etcd, one port can accept both TLS and plaintext
+/// connections.
 fn joined(urls: Vec<ClientPort>) -> Vec<ClientPort> {
     let mut ports: Vec<ClientPort> = Vec::new();
     for url in urls {

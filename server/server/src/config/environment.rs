@@ -1,5 +1,5 @@
-//! Settings of `serve` in the environment: `LITTLE_RAFT_NAME`, or else etcd's `ETCD_NAME`, stands for `--name`. As in
-//! etcd, an empty variable counts as unset.
+//! Environment variables for `serve`: `--name` can be set with `LITTLE_RAFT_NAME` or, failing that,
+//! etcd's `ETCD_NAME`. As in etcd, an empty variable is treated as unset.
 
 use std::env;
 
@@ -9,12 +9,13 @@ use super::ServeArgs;
 
 const OURS: &str = "LITTLE_RAFT_";
 const ETCDS: &str = "ETCD_";
-/// etcd runs on machines of this kind only if it is asked to. This server has no such machines.
+/// etcd needs this variable to run on unsupported architectures. It is silently ignored.
 const UNSUPPORTED_ARCH: &str = "ETCD_UNSUPPORTED_ARCH";
-/// Names that are less alike than this have nothing to do with each other. Kubernetes sets variables that begin like etcd's.
+/// The minimum similarity for a "did you mean" suggestion. Kubernetes sets unrelated variables with
+/// the `ETCD_` prefix.
 const ALIKE: f64 = 0.75;
 
-/// Lets every flag of `serve` be read from the environment too.
+/// Binds every flag of `serve` to its environment variable.
 pub fn read_by(serve: Command) -> Command {
     serve.mut_args(|arg| {
         let Some(name) = variable(&arg) else {
@@ -24,14 +25,14 @@ pub fn read_by(serve: Command) -> Command {
         let is_set = |name: &&String| env::var_os(name).is_some_and(|value| !value.is_empty());
         match names.iter().find(is_set) {
             Some(set) => arg.env(set.clone()),
-            // The help text names it.
+            // Bind the unset variable anyway, so that `--help` lists it.
             None if env::var_os(&names[0]).is_none() => arg.env(names[0].clone()),
             None => arg,
         }
     })
 }
 
-/// Returns a warning for each of these variables that is named like a setting, and is none.
+/// Returns a warning for each variable that has a known prefix but matches no flag.
 pub(crate) fn warnings(names: impl IntoIterator<Item = String>) -> Vec<String> {
     let serve = ServeArgs::augment_args(Command::new("serve"));
     let known: Vec<String> = serve.get_arguments().filter_map(variable).collect();
@@ -45,7 +46,7 @@ pub(crate) fn warnings(names: impl IntoIterator<Item = String>) -> Vec<String> {
             let nearest = nearest(setting, &listed);
             let meant = nearest.map(|flag| format!("; did you mean {prefix}{flag}?"));
             let meant = meant.unwrap_or_default();
-            format!("the environment variable {name} names no setting, and has no effect{meant}")
+            format!("ignoring unknown environment variable {name}{meant}")
         })
     };
     let names = names.into_iter().filter(|name| name != UNSUPPORTED_ARCH);
@@ -56,7 +57,7 @@ fn variable(arg: &Arg) -> Option<String> {
     Some(arg.get_long()?.to_uppercase().replace('-', "_"))
 }
 
-/// Returns the setting whose name is most like this one, if any is.
+/// Returns the setting most similar to `name`, if any is similar enough.
 pub(crate) fn nearest<'a>(name: &str, settings: &'a [String]) -> Option<&'a String> {
     let likeness = settings.iter().map(|flag| (strsim::jaro(name, flag), flag));
     let alike = likeness.filter(|(likeness, _)| *likeness > ALIKE);
@@ -80,12 +81,12 @@ mod tests {
             "HOME",
         ];
         let said = warnings(names.map(Into::into));
-        let no_setting = "names no setting, and has no effect";
+        let no_setting = "ignoring unknown environment variable";
         let misspelt =
-            format!("the environment variable ETCD_NMAE {no_setting}; did you mean ETCD_NAME?");
-        // The second is what Kubernetes sets for a service that is called etcd.
+            format!("{no_setting} ETCD_NMAE; did you mean ETCD_NAME?");
+        // Kubernetes sets the second variable for a service named etcd.
         let [one, other] = ["LITTLE_RAFT_Q", "ETCD_SERVICE_HOST"]
-            .map(|name| format!("the environment variable {name} {no_setting}"));
+            .map(|name| format!("{no_setting} {name}"));
         assert_eq!(said, [misspelt, one, other]);
     }
 }

@@ -1,12 +1,12 @@
-//! Errors of settings.
+//! Configuration errors.
 
 use std::path::PathBuf;
 
-/// The error of settings that can't be used.
+/// An invalid configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The file with the settings can't be used.
+    /// The configuration file is unreadable or invalid.
     #[error("--config-file: {}: {reason}", path.display())]
     File {
         /// The file.
@@ -14,43 +14,45 @@ pub enum ConfigError {
         /// The reason.
         reason: String,
     },
-    /// The text is not a URL.
-    #[error("{flag}: {url:?} is not a URL like http://127.0.0.1:2379")]
+    /// A URL is malformed.
+    #[error("{flag}: {url:?} is not a valid URL; expected a URL such as http://127.0.0.1:2379")]
     BadUrl {
         /// The flag.
         flag: &'static str,
-        /// The text.
+        /// The invalid value.
         url: String,
     },
-    /// The URL asks for TLS, but no certificate is given.
-    #[error("{flag}: {url:?} needs a certificate: give {wanted}")]
+    /// A URL requires TLS, but no certificate is configured.
+    #[error("{flag}: {url:?} requires a certificate; set {wanted}")]
     NoCertificate {
         /// The flag.
         flag: &'static str,
         /// The URL.
         url: String,
-        /// The flags that give one.
+        /// The flags that configure a certificate.
         wanted: &'static str,
     },
-    /// An authority is named for members that make their own certificates.
+    /// A peer CA is configured together with `--peer-auto-tls`, which does not verify peers.
     #[error(
-        "--peer-trusted-ca-file: with --peer-auto-tls, everybody gets in: give --peer-cert-file and --peer-key-file instead, or \
-         leave out the authority"
+        "--peer-trusted-ca-file cannot be used with --peer-auto-tls, which does not authenticate \
+         peers; set --peer-cert-file and --peer-key-file instead, or remove \
+         --peer-trusted-ca-file"
     )]
     UnusedAuthority,
-    /// Some members speak TLS with each other, and some don't.
+    /// Some peer URLs use TLS and others do not.
     #[error(
-        "--listen-peer-urls has {listens:?}, and another peer URL is {other:?}: either all members speak TLS with each other, \
-         and their URLs begin with https://, or none"
+        "--listen-peer-urls has {listens:?}, but another peer URL is {other:?}; either all peer \
+         URLs must use https:// or none"
     )]
     OtherScheme {
         /// The URL in --listen-peer-urls.
         listens: String,
-        /// Another URL there, or that of a member.
+        /// The listen URL or member URL with a different scheme.
         other: String,
     },
-    /// The name can't be resolved.
-    #[error("{flag}: {address} has no address: {reason}; name a local interface or an IP address")]
+    /// A host name cannot be resolved.
+    #[error("{flag}: cannot resolve {address}: {reason}; use the name or IP address of a local \
+         interface")]
     Unresolved {
         /// The flag.
         flag: &'static str,
@@ -60,7 +62,7 @@ pub enum ConfigError {
         reason: String,
     },
     /// The flag has more than one URL.
-    #[error("{flag}: {urls:?} names several URLs; one is supported")]
+    #[error("{flag}: {urls:?} contains several URLs; only one is supported")]
     SeveralUrls {
         /// The flag.
         flag: &'static str,
@@ -74,25 +76,26 @@ pub enum ConfigError {
         entry: String,
     },
     /// A name or URL is given twice.
-    #[error("--initial-cluster: {what} is named twice")]
+    #[error("--initial-cluster: {what} is listed twice")]
     Twice {
         /// The name or URL.
         what: String,
     },
-    /// This replica isn't in --initial-cluster.
-    #[error("--initial-cluster has no entry for --name {name:?}: it names {names}")]
+    /// This member is not in `--initial-cluster`.
+    #[error("--initial-cluster has no entry for --name {name:?} (members: {names})")]
     NotInCluster {
-        /// This replica's name.
+        /// This member's name.
         name: String,
         /// The names in --initial-cluster.
         names: String,
     },
-    /// Two flags disagree about this replica's peer URL.
+    /// Two flags disagree about this member's peer URL.
     #[error(
-        "--initial-cluster has {name}={in_cluster}, but --initial-advertise-peer-urls is {advertised}; both must lead to the same address and port"
+        "--initial-cluster has {name}={in_cluster}, but --initial-advertise-peer-urls is \
+         {advertised}; both must resolve to the same address and port"
     )]
     OtherPeerUrl {
-        /// This replica's name.
+        /// This member's name.
         name: String,
         /// The URL in --initial-cluster.
         in_cluster: String,
@@ -101,8 +104,8 @@ pub enum ConfigError {
     },
     /// The election timeout is too short for the heartbeat interval.
     #[error(
-        "--election-timeout {election} ms must be at least five times --heartbeat-interval {heartbeat} ms, else a lost \
-         heartbeat is an election"
+        "--election-timeout {election} ms must be at least five times --heartbeat-interval \
+         {heartbeat} ms, so that a lost heartbeat does not trigger an election"
     )]
     Timing {
         /// The heartbeat interval in milliseconds.
@@ -110,22 +113,22 @@ pub enum ConfigError {
         /// The election timeout in milliseconds.
         election: u64,
     },
-    /// The part of the history to keep can't be read.
+    /// The compaction retention cannot be parsed.
     #[error("--auto-compaction-retention: {text:?} is not {wanted}")]
     Retention {
-        /// The text.
+        /// The invalid value.
         text: String,
-        /// What is wanted.
+        /// The expected format.
         wanted: &'static str,
     },
-    /// This replica is to join a cluster, but no other member is named.
+    /// This member is configured to join a cluster, but no other member is listed.
     #[error(
-        "--initial-cluster-state existing: --initial-cluster names only this replica; name the members of the running \
-         cluster too"
+        "--initial-cluster-state existing: --initial-cluster lists only this member; add the \
+         members of the running cluster"
     )]
     NobodyToJoin,
-    /// A witness isn't in --initial-cluster.
-    #[error("--initial-witnesses has {name:?}, which --initial-cluster doesn't: it names {names}")]
+    /// A witness is not in `--initial-cluster`.
+    #[error("--initial-witnesses has {name:?}, which is not in --initial-cluster (members: {names})")]
     UnknownWitness {
         /// The name of the witness.
         name: String,
@@ -134,50 +137,52 @@ pub enum ConfigError {
     },
     /// All initial members are witnesses.
     #[error(
-        "--initial-witnesses names all of --initial-cluster, and nobody could lead; leave two out"
+        "--initial-witnesses lists all of --initial-cluster, so no member could become leader; \
+         keep two full members"
     )]
     NobodyToLead,
-    /// This replica is in --initial-witnesses, but was started without --witness.
-    #[error("--initial-witnesses has {name:?}, this replica: start it with --witness")]
+    /// This member is in `--initial-witnesses` but was started without `--witness`.
+    #[error("--initial-witnesses lists this member, {name:?}; start it with --witness")]
     IsWitness {
-        /// This replica's name.
+        /// This member's name.
         name: String,
     },
-    /// This replica was started with --witness, but isn't in --initial-witnesses.
+    /// This member was started with `--witness` but is not in `--initial-witnesses`.
     #[error(
-        "--witness, but --initial-witnesses doesn't have {name:?}: name it there on all initial members, or leave --witness out"
+        "--witness is set, but --initial-witnesses does not list {name:?}; add it on all initial \
+         members, or remove --witness"
     )]
     NoWitness {
-        /// This replica's name.
+        /// This member's name.
         name: String,
     },
-    /// A witness can't show the group: it has neither the users nor the members' names.
-    #[error("--listen-page-urls: a witness has no page; give this flag to another member")]
+    /// A witness cannot serve the dashboard, because it stores neither users nor member names.
+    #[error("--listen-page-urls: a witness cannot serve the dashboard; set this flag on another member")]
     WitnessPage,
-    /// The server has none of the cipher suites.
-    #[error("--cipher-suites names none that this server has: {known}")]
+    /// None of the listed cipher suites is supported.
+    #[error("--cipher-suites contains no supported suite (supported: {known})")]
     NoCipherSuite {
-        /// The names of those that it has.
+        /// The names of the supported suites.
         known: String,
     },
-    /// No version of TLS can be spoken.
+    /// The flags rule out every TLS version.
     #[error(
-        "no version of TLS is left: --tls-min-version must not be above --tls-max-version, and TLS 1.2 needs one of its own \
-         suites in --cipher-suites"
+        "no usable TLS version: --tls-min-version must not exceed --tls-max-version, and TLS 1.2 \
+         requires a TLS 1.2 suite in --cipher-suites"
     )]
     NoTlsVersion,
-    /// A flag of etcd asks for something that doesn't exist here, and can't be passed over.
+    /// An etcd flag requests an unsupported feature and cannot be safely ignored.
     #[error("--{flag}: {instead}")]
     Unavailable {
         /// The flag.
         flag: &'static str,
-        /// The way to get what it stands for.
+        /// The suggested alternative.
         instead: &'static str,
     },
     /// The volume of the data directory is missing.
     #[error("{0}")]
     NoVolume(String),
-    /// The archive's URL or key can't be used.
+    /// The archive URL or key is invalid.
     #[error("{0}")]
     Archive(String),
 }

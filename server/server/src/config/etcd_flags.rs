@@ -1,11 +1,11 @@
-//! etcd's flags that `serve` has no use for. It accepts them, so that a service written for etcd starts, and says which of
-//! them have no effect.
+//! etcd flags that `serve` does not use. They are accepted, with a warning, so that service
+//! definitions written for etcd still work.
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use super::ConfigError;
 
-/// Each flag, and the value that asks for what happens here anyway.
+/// Each ignored flag, with the value that matches this server's behavior and so causes no warning.
 const UNUSED: &[(&str, &str)] = &[
     ("backend-batch-interval", ""),
     ("backend-batch-limit", "0"),
@@ -90,50 +90,53 @@ const UNUSED: &[(&str, &str)] = &[
     ("warning-unary-request-duration", ""),
 ];
 
-/// Flags that can't be passed over: without them, the server would begin another cluster than the one that was meant.
-/// Each has the value that asks for what happens here anyway, and the way to get what it stands for.
+/// Flags that cannot be ignored, because the server would bootstrap a different cluster than
+/// intended. Each comes with the value that matches this server's behavior and a suggested
+/// alternative.
 const REFUSED: &[(&str, &str, &str)] = &[
     (
         "discovery",
         "",
-        "there is no discovery; name the initial members with --initial-cluster",
+        "discovery is not supported; list the initial members in --initial-cluster",
     ),
     (
         "discovery-endpoints",
         "",
-        "there is no discovery; name the initial members with --initial-cluster",
+        "discovery is not supported; list the initial members in --initial-cluster",
     ),
     (
         "discovery-srv",
         "",
-        "there is no discovery; name the initial members with --initial-cluster",
+        "discovery is not supported; list the initial members in --initial-cluster",
     ),
     (
         "discovery-token",
         "",
-        "there is no discovery; name the initial members with --initial-cluster",
+        "discovery is not supported; list the initial members in --initial-cluster",
     ),
     (
         "force-new-cluster",
         "false",
-        "`little-raft recover` makes a stopped replica the only member of a new cluster",
+        "not supported; use `little-raft recover` to make a stopped member the only member of a \
+         new cluster",
     ),
     (
         "proxy",
         "off",
-        "there is no proxy; clients reach the replicas themselves",
+        "proxy mode is not supported; connect clients directly to the members",
     ),
 ];
 
-/// The flags of etcd that were given and ask for something that doesn't exist here.
+/// The unsupported etcd flags that were set.
 #[derive(Clone, Debug, Default)]
 pub struct EtcdFlags(Vec<&'static str>);
 
 impl EtcdFlags {
-    /// Returns a warning for each flag without effect.
+    /// Returns a warning for each flag that has no effect.
     ///
     /// # Errors
-    /// If a flag can't be passed over; the error says what to do instead.
+    ///
+    /// Returns an error that suggests an alternative if a flag cannot be safely ignored.
     pub(crate) fn warnings(&self) -> Result<Vec<String>, ConfigError> {
         for (flag, _, instead) in REFUSED {
             if self.0.contains(flag) {
@@ -145,13 +148,14 @@ impl EtcdFlags {
     }
 }
 
-/// Returns what happens instead, where that matters.
+/// Returns a note on the actual behavior, for flags where the difference matters.
 fn consequence(flag: &str) -> &'static str {
     match flag {
-        "wal-dir" => ": the log is in --data-dir",
-        "peer-client-cert-auth" => ": under TLS, members always want a certificate from each other",
+        "wal-dir" => ": the log is stored in --data-dir",
+        "peer-client-cert-auth" => ": with TLS, members always require a certificate from each other",
         "peer-skip-client-san-verification" => {
-            ": a member may connect from any host; --peer-cert-allowed-hostname restricts its certificate"
+            ": a member may connect from any host; use --peer-cert-allowed-hostname to restrict \
+             its certificate"
         }
         _ => "",
     }
@@ -183,7 +187,7 @@ impl Args for EtcdFlags {
         command.args(all().map(|(flag, usual)| {
             let arg = Arg::new(flag).long(flag).hide(true).action(ArgAction::Set);
             match usual {
-                // As in Go, a switch has its value behind an equals sign, or none.
+                // As in Go, a boolean flag takes an optional value after an equals sign.
                 "true" | "false" => arg
                     .num_args(0..=1)
                     .require_equals(true)

@@ -1,4 +1,5 @@
-//! Settings of `serve` in a YAML file. Its keys are the names of the flags. As in etcd, those of certificates are in two groups.
+//! The YAML configuration file for `serve`. Its keys are the flag names. As in etcd, the TLS
+//! settings are nested in two sections.
 
 use std::fs;
 use std::path::Path;
@@ -9,21 +10,22 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::environment::nearest;
 use super::{ConfigError, ServeArgs};
 
-/// The groups of certificates, and the side that their flags are for.
+/// The TLS sections, each with the prefix of its flags.
 const GROUPS: [(&str, &str); 2] = [
     ("client-transport-security", "client"),
     ("peer-transport-security", "peer"),
 ];
-/// The setting whose number counts nanoseconds.
+/// The setting whose integer value is in nanoseconds.
 const INTERVAL: &str = "watch-progress-notify-interval";
 
-/// A key of the file, and its value.
+/// A key and its value.
 type Setting = (String, Yaml);
 
-/// Reads the settings in a file. Returns with them a warning for each key that names no setting.
+/// Reads a configuration file. Also returns a warning for each unknown key.
 ///
 /// # Errors
-/// If the file can't be read, or a value is wrong; the error says which.
+///
+/// Returns an error if the file cannot be read or contains an invalid value.
 pub(crate) fn read(path: &Path) -> Result<(ServeArgs, Vec<String>), ConfigError> {
     parse(path).map_err(|reason| ConfigError::File {
         path: path.into(),
@@ -49,14 +51,14 @@ fn parse(path: &Path) -> Result<(ServeArgs, Vec<String>), String> {
     Ok((args.map_err(|error| in_short(&error))?, warnings))
 }
 
-/// Returns all settings, each with the name of its flag.
+/// Returns all settings, keyed by flag name.
 fn settings(file: Yaml) -> Result<Vec<Setting>, String> {
     let mut settings = Vec::new();
-    for (key, value) in pairs(file).ok_or("it has no lines like `name: default`")? {
+    for (key, value) in pairs(file).ok_or("expected a mapping, such as `name: default`")? {
         match GROUPS.iter().find(|(group, _)| *group == key) {
             None => settings.push((key, value)),
             Some((group, side)) => {
-                let pairs = pairs(value).ok_or_else(|| format!("{group} has no settings in it"))?;
+                let pairs = pairs(value).ok_or_else(|| format!("{group} must be a mapping"))?;
                 settings.extend(
                     pairs
                         .into_iter()
@@ -79,7 +81,7 @@ fn pairs(value: Yaml) -> Option<Vec<Setting>> {
     }
 }
 
-/// Returns the flag for a key in the certificates of this side.
+/// Returns the flag name for a key in the client or peer TLS section.
 fn flag(side: &str, key: &str) -> String {
     match (side, key) {
         (_, "allowed-cn" | "allowed-hostname") => format!("{side}-cert-{key}"),
@@ -88,13 +90,13 @@ fn flag(side: &str, key: &str) -> String {
     }
 }
 
-/// Returns a setting as it is written on the command line, or nothing if it is left empty.
+/// Converts a setting to a command-line argument. Returns `None` if the value is empty.
 fn argument(arg: &Arg, name: &str, value: &Yaml) -> Result<Option<String>, String> {
     let text = match value {
         Yaml::Integer(nanoseconds) if name == INTERVAL => Some(format!("{nanoseconds}ns")),
         value => text(value),
     };
-    let text = text.ok_or_else(|| format!("{name} has settings in it, and must have a value"))?;
+    let text = text.ok_or_else(|| format!("{name} must be a value, not a mapping"))?;
     let takes_value = arg.get_action().takes_values();
     match &text[..] {
         "" => Ok(None),
@@ -104,7 +106,7 @@ fn argument(arg: &Arg, name: &str, value: &Yaml) -> Result<Option<String>, Strin
     }
 }
 
-/// Returns a value as text. A list has commas.
+/// Converts a value to a string, joining lists with commas.
 fn text(value: &Yaml) -> Option<String> {
     match value {
         Yaml::Null => Some(String::new()),
@@ -126,10 +128,10 @@ fn warning(serve: &Command, name: &str) -> String {
         .collect();
     let meant = nearest(name, &listed).map(|flag| format!("; did you mean {flag}?"));
     let meant = meant.unwrap_or_default();
-    format!("{name} names no setting, and has no effect{meant}")
+    format!("ignoring unknown setting {name}{meant}")
 }
 
-/// Returns what is wrong, without advice for the command line.
+/// Returns clap's error message without the usage hints.
 fn in_short(error: &clap::Error) -> String {
     let text = error.to_string();
     let first = text.split("\n\n").next().unwrap_or_default();
@@ -144,7 +146,7 @@ mod tests {
     fn read_text(name: &str, text: &str) -> Result<(ServeArgs, Vec<String>), String> {
         let file = format!("little-raft-{name}-{}.yml", std::process::id());
         let file = std::env::temp_dir().join(file);
-        fs::write(&file, text).expect("the temporary folder is writable");
+        fs::write(&file, text).expect("temp dir should be writable");
         let read = read(&file);
         drop(fs::remove_file(file));
         read.map_err(|error| error.to_string())
@@ -178,7 +180,7 @@ peer-transport-security:
   client-key-file: dial.key
 nmae: db2
 ";
-        let (args, warnings) = read_text("keys", text).expect("it is right");
+        let (args, warnings) = read_text("keys", text).expect("file should be valid");
         assert_eq!(args.member.name, "db1");
         assert_eq!(args.data_dir, None);
         assert_eq!(
@@ -198,7 +200,7 @@ nmae: db2
         let peer = args.peer_certificates;
         assert_eq!(peer.peer_trusted_ca_file, Some("ca.pem".into()));
         assert_eq!(peer.peer_client_key_file, Some("dial.key".into()));
-        let says = "nmae names no setting, and has no effect; did you mean name?";
+        let says = "ignoring unknown setting nmae; did you mean name?";
         assert_eq!(warnings, [says]);
         assert!(read_text("empty", "").is_ok());
     }
@@ -206,12 +208,12 @@ nmae: db2
     #[test]
     fn a_wrong_file_is_named_with_its_reason() {
         for (text, reason) in [
-            ("just text", "it has no lines like"),
+            ("just text", "expected a mapping"),
             ("name: [", "while parsing"),
-            ("name: {a: b}", "name has settings in it"),
+            ("name: {a: b}", "name must be a value"),
             (
                 "peer-transport-security: 1",
-                "peer-transport-security has no settings",
+                "peer-transport-security must be a mapping",
             ),
             (
                 "heartbeat-interval: soon",
@@ -223,13 +225,13 @@ nmae: db2
                 "not provided: --key-file",
             ),
         ] {
-            let error = read_text("wrong", text).map(drop).expect_err("it is wrong");
+            let error = read_text("wrong", text).map(drop).expect_err("file should be rejected");
             assert!(
                 error.starts_with("--config-file: ") && error.contains(reason),
                 "{error}"
             );
         }
-        let missing = read(Path::new("/nonexistent")).expect_err("it is missing");
+        let missing = read(Path::new("/nonexistent")).expect_err("file should not exist");
         assert!(missing.to_string().contains("No such file"), "{missing}");
     }
 }

@@ -1,4 +1,5 @@
-//! Flags as etcd reads them: one dash does as well as two, an empty value counts as none, and the last value counts.
+//! Go-style flag parsing, as in etcd: one dash is equivalent to two, an empty value is treated as
+//! unset, and the last value wins.
 
 use std::ffi::OsString;
 
@@ -28,7 +29,7 @@ pub fn for_clap(serve: &Command, args: impl IntoIterator<Item = OsString>) -> Ve
 
 fn with_two_dashes(arg: OsString) -> OsString {
     match arg.as_encoded_bytes() {
-        // One letter is a short flag.
+        // A single letter is a short flag.
         [b'-', letter, _, ..] if letter.is_ascii_alphabetic() => {
             let mut long = OsString::from("-");
             long.push(arg);
@@ -69,7 +70,7 @@ mod tests {
                 &["--quota-backend-bytes", "-1"],
             ),
             (&["-h"], &["-h"]),
-            // clap names the flag that may have been meant.
+            // Kept so that clap can suggest the intended flag.
             (&["-nmae="], &["--nmae="]),
         ];
         for (written, read) in cases {

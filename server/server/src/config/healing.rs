@@ -1,4 +1,4 @@
-//! The flags by which a member heals.
+//! Self-healing flags.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use little_raft_cli::times::seconds;
 
 use crate::data_dir::log_dir;
 
-/// How a member that has lost data becomes whole again.
+/// Self-healing flags.
 #[derive(Args, Clone, Debug)]
 pub struct HealingArgs {
-    /// Get damaged or lost data again from the other members, without a command.
+    /// Automatically restore corrupt or lost data from the other members.
     #[arg(
         long,
         default_value_t = true,
@@ -25,20 +25,21 @@ pub struct HealingArgs {
         action = ArgAction::Set
     )]
     pub heal: bool,
-    /// Most repairs of damaged data within a day. After them, damage ends the server.
+    /// Maximum number of repairs per day. Beyond this limit, corruption stops the server.
     #[arg(long, default_value_t = 3)]
     pub repairs_per_day: u32,
-    /// Time between two slow passes over all stored data, which find damage early; 0 for none.
+    /// Interval between background scans of all stored data, which detect corruption early; 0
+    /// disables them.
     #[arg(long, default_value = "168h", value_parser = seconds)]
     pub scrub_interval: Duration,
-    /// With an empty data directory, begin a new cluster only together with all initial members. Use it where a member can lose its whole
-    /// disk.
+    /// With an empty data directory, bootstrap only once all initial members are reachable. Use
+    /// this if a member can lose its entire disk.
     #[arg(long)]
     pub wait_for_all_initial_members: bool,
 }
 
 impl HealingArgs {
-    /// Returns the library's settings.
+    /// Converts the flags to the library's options.
     pub(super) fn options(&self) -> HealingOptions {
         let mut options = HealingOptions::default();
         options.enabled = self.heal;
@@ -47,7 +48,7 @@ impl HealingArgs {
         options
     }
 
-    /// Returns the member that the directory's member file records, unless self-healing is off.
+    /// Returns the identity recorded in the member file, or `None` if self-healing is disabled.
     pub(super) fn former_member(&self, data_dir: &Path) -> Result<Option<Identity>, StartError> {
         match self.heal {
             true => Healing::new(data_dir)
@@ -57,7 +58,7 @@ impl HealingArgs {
         }
     }
 
-    /// Returns the time between two passes, if there are any.
+    /// Returns the scrub interval, or `None` if scrubbing is disabled.
     pub(super) fn scrub_interval(&self) -> Option<Duration> {
         Some(self.scrub_interval).filter(|interval| self.heal && !interval.is_zero())
     }

@@ -1,4 +1,5 @@
-//! The identity of a replica and the initial members of its cluster: etcd's flags, and the ids made from them.
+//! etcd's flags for the member's identity and the initial cluster, and the member IDs derived from
+//! them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,44 +11,47 @@ use little_raft::storage::Identity;
 use super::spelling::{is_same, is_same_place, usual};
 use super::{ConfigError, authority, listed, single};
 
-/// The identity of a replica and the initial members of its cluster.
+/// The member's identity and the initial cluster.
 #[derive(Args, Clone, Debug)]
 pub struct MemberArgs {
-    /// This replica's name.
+    /// Human-readable name of this member.
     #[arg(long, default_value = "default")]
     pub name: String,
-    /// Peer URL to publish to the cluster; the one in --initial-cluster.
-    #[arg(long, default_value = "http://localhost:2380")]
+    /// Peer URL to advertise to the cluster; must match this member's entry in --initial-cluster.
+    #[arg(long, default_value = "http://localhost:2380", help_heading = "Clustering")]
     pub initial_advertise_peer_urls: String,
-    /// Initial members, as name=url,name=url [default: only this replica]; to join, the members and this replica. It counts only
-    /// when a data directory is made, like all flags that begin with --initial
-    #[arg(long)]
+    /// Initial members, as name=url,name=url [default: only this member]. When joining, list the
+    /// existing members and this one. Like all --initial-* flags, used only when the data directory
+    /// is created
+    #[arg(long, help_heading = "Clustering")]
     pub initial_cluster: Option<String>,
-    /// Token that keeps new clusters apart: initial members with another token are refused. It is no secret, and --join needs none.
-    #[arg(long, default_value = "etcd-cluster")]
+    /// Token that prevents initial members of different clusters from bootstrapping together. Not a
+    /// secret, and not needed with --join.
+    #[arg(long, default_value = "etcd-cluster", help_heading = "Clustering")]
     pub initial_cluster_token: String,
 }
 
 /// One member in --initial-cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialMember {
-    /// The id, which is made from the peer URL.
+    /// The member ID, derived from the peer URL.
     pub id: ReplicaId,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// The URL at which its peers reach it.
+    /// The member's peer URL.
     pub peer_url: String,
-    /// The same address as `host:port`.
+    /// The peer URL as `host:port`.
     pub peer_address: String,
-    /// Whether it is a witness, which only votes.
+    /// Whether the member is a witness, which only votes.
     pub is_witness: bool,
 }
 
 impl MemberArgs {
-    /// Returns this replica, and all initial members in the order of their ids.
+    /// Returns this member, and all initial members sorted by ID.
     ///
     /// # Errors
-    /// If the flags contradict each other; the error says where.
+    ///
+    /// Returns an error if the flags are inconsistent.
     pub fn initial_members(&self) -> Result<(InitialMember, Vec<InitialMember>), ConfigError> {
         let own_url = single(
             "--initial-advertise-peer-urls",
@@ -59,11 +63,12 @@ impl MemberArgs {
         Ok((own.clone(), initial_members))
     }
 
-    /// Returns this replica as its data directory has recorded it, and the other members in --initial-cluster, from which a
-    /// replica that has begun takes only their names.
+    /// Returns this member as recorded in its data directory, and the members in
+    /// `--initial-cluster`. An initialized member uses that flag only for the names.
     ///
     /// # Errors
-    /// If --initial-advertise-peer-urls is no URL.
+    ///
+    /// Returns an error if `--initial-advertise-peer-urls` is not a valid URL.
     pub fn recorded(
         &self,
         identity: &Identity,
@@ -88,7 +93,7 @@ impl MemberArgs {
         Ok((own, all))
     }
 
-    /// Returns the data directory that is used without --data-dir.
+    /// Returns the default data directory.
     pub fn default_data_dir(&self) -> PathBuf {
         format!("{}.little-raft", self.name).into()
     }
@@ -105,7 +110,7 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
         if !member.name.is_empty() && by_id.values().any(is_called_so) {
             return Err(ConfigError::Twice { what: member.name });
         }
-        // The id comes from --initial-cluster, which is the same on all members.
+        // The ID is derived from `--initial-cluster`, which is the same on all members.
         if member.name == args.name && !is_same_place(&member.peer_address, own_address) {
             return Err(ConfigError::OtherPeerUrl {
                 name: member.name,
@@ -122,8 +127,8 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
     Ok(by_id.into_values().collect())
 }
 
-/// Parses one entry of --initial-cluster. The name is empty for a member that was added and hasn't started yet, as
-/// `member add` prints it.
+/// Parses one entry of `--initial-cluster`. In the output of `member add`, a member that has not
+/// started yet has an empty name.
 fn initial_member_in(entry: &str) -> Result<InitialMember, ConfigError> {
     let named = entry.split_once('=');
     let (name, url) = named.ok_or_else(|| ConfigError::BadEntry {
@@ -139,7 +144,7 @@ fn initial_member_in(entry: &str) -> Result<InitialMember, ConfigError> {
     })
 }
 
-/// Gives an initial member the id that is recorded for its address.
+/// Assigns an initial member the ID recorded for its address.
 fn as_recorded(member: InitialMember, identity: &Identity) -> InitialMember {
     let mut recorded = identity.initial_members.iter();
     let recorded = recorded.find(|known| is_same(&known.address, &member.peer_address));
@@ -162,16 +167,18 @@ pub(crate) fn names(initial_members: &[InitialMember]) -> String {
     names.join(", ")
 }
 
-/// Returns the id of the member with this peer URL. It depends only on the host and port, in their usual spelling. So it is the
-/// same where a member is added and where that member starts, with TLS and without.
-/// A replica that joins doesn't need the cluster's token for it.
+/// Derives a member ID from a peer URL.
+///
+/// The ID depends only on the normalized host and port, so `member add` and the new member compute
+/// the same ID, with or without TLS, and a joining member does not need the cluster token.
 pub(crate) fn replica_id(peer_url: &str) -> ReplicaId {
     let url = peer_url.trim().trim_end_matches('/');
     let address = url.split_once("://").map_or(url, |(_, address)| address);
     ReplicaId(hash(&format!("http://{}", usual(address))).max(1))
 }
 
-/// Hashes with FNV-1a, a basis of our own and a final mix. Ids must be the same forever, on every machine.
+/// Hashes with FNV-1a, using a custom offset basis and a final mixing step. The result must be
+/// stable across versions and platforms.
 fn hash(text: &str) -> u64 {
     let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
     let bytes = text.bytes().chain([0xff]);

@@ -1,22 +1,22 @@
-//! Limits for which any number is taken, as in etcd. Where another one counts, the log says so.
+//! Limits that accept any number, as in etcd. Out-of-range values are adjusted, with a warning.
 
 use std::time::Duration;
 
 use super::{Config, ServeArgs};
 
-/// etcd's default and its minimum for --watch-progress-notify-interval. 0 stands for the default.
+/// etcd's default and minimum for `--watch-progress-notify-interval`. 0 selects the default.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const QUOTA_BYTES: u64 = 2 << 30;
 pub(super) const REQUEST_BYTES: u64 = 3 << 19;
-/// A larger request doesn't fit into a message between replicas.
+/// A larger request would not fit in a peer message.
 const REQUEST_BYTES_MAX: u64 = 16 << 20;
 pub(super) const TOKEN_SECONDS: u64 = 300;
-/// The bytes that etcd's transport allows above its request limit.
+/// The overhead that etcd's transport allows on top of the request size limit.
 const TRANSPORT_SLACK_BYTES: usize = 512 << 10;
 
 impl Config {
-    /// Returns the bytes of the largest message that a client may send.
+    /// Returns the maximum size of a client message in bytes.
     pub fn message_bytes_max(&self) -> usize {
         self.request_bytes_max + TRANSPORT_SLACK_BYTES
     }
@@ -30,7 +30,8 @@ pub(super) fn progress_interval(args: &ServeArgs) -> Duration {
     }
 }
 
-/// Returns the quota. As in etcd, 0 stands for the default, and a negative number for no quota.
+/// Returns the quota in bytes. As in etcd, 0 selects the default and a negative value disables the
+/// quota.
 pub(super) fn quota(bytes: i64) -> u64 {
     match u64::try_from(bytes) {
         Ok(0) => QUOTA_BYTES,
@@ -45,7 +46,7 @@ pub(super) fn request_bytes_max(asked: u64) -> usize {
         asked => asked.min(REQUEST_BYTES_MAX),
     };
     if bytes != asked {
-        tracing::warn!("--max-request-bytes: {bytes} counts, and not {asked}");
+        tracing::warn!("--max-request-bytes: using {bytes} instead of {asked}");
     }
     bytes as usize
 }
@@ -56,7 +57,7 @@ pub(super) fn auth_token_ttl(asked: u64) -> Duration {
         asked => asked.min(u32::MAX.into()),
     };
     if seconds != asked {
-        tracing::warn!("--auth-token-ttl: {seconds} counts, and not {asked}");
+        tracing::warn!("--auth-token-ttl: using {seconds} instead of {asked}");
     }
     Duration::from_secs(seconds)
 }

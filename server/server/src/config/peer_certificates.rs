@@ -1,4 +1,4 @@
-//! The certificates of the peer port, as etcd's flags name them.
+//! TLS flags for the peer port, named as in etcd.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,36 +15,39 @@ use super::{AllowedNames, ConfigError};
 /// The certificates for https:// peer URLs.
 #[derive(Args, Clone, Debug)]
 pub struct PeerCertificateArgs {
-    /// Certificate for https:// peer URLs, with those between it and its root: a PEM file, read anew for each connection.
+    /// Certificate chain for https:// peer URLs (PEM); reloaded for each connection.
     #[arg(long, requires_all = ["peer_key_file", "peer_trusted_ca_file"])]
     pub peer_cert_file: Option<PathBuf>,
-    /// Key of --peer-cert-file: a PEM file.
+    /// Private key for --peer-cert-file (PEM).
     #[arg(long, requires = "peer_cert_file")]
     pub peer_key_file: Option<PathBuf>,
-    /// Certificate for connections to other members, if that of --peer-cert-file is only for servers: a PEM file.
+    /// Client certificate for outgoing peer connections, if --peer-cert-file is valid only for
+    /// servers (PEM).
     #[arg(long, requires_all = ["peer_client_key_file", "peer_cert_file"])]
     pub peer_client_cert_file: Option<PathBuf>,
-    /// Key of --peer-client-cert-file: a PEM file.
+    /// Private key for --peer-client-cert-file (PEM).
     #[arg(long, requires = "peer_client_cert_file")]
     pub peer_client_key_file: Option<PathBuf>,
-    /// Listen only to members with a certificate that one of these has signed: a PEM file.
+    /// CA certificates (PEM); peers must present a certificate signed by one of them.
     #[arg(long)]
     pub peer_trusted_ca_file: Option<PathBuf>,
-    /// Speak only with members whose certificate has one of these common names, separated by commas.
+    /// Comma-separated common names; a peer certificate must have one of them.
     #[arg(long, requires = "peer_cert_file")]
     pub peer_cert_allowed_cn: Option<String>,
-    /// Speak only with members whose certificate is for one of these host names or IP addresses, separated by commas.
+    /// Comma-separated host names or IP addresses; a peer certificate must be valid for one of
+    /// them.
     #[arg(
         long,
         requires = "peer_cert_file",
         conflicts_with = "peer_cert_allowed_cn"
     )]
     pub peer_cert_allowed_hostname: Option<String>,
-    /// Listen to no member whose certificate is in this list of revoked ones: a CRL in a PEM or DER file, read anew for each
+    /// Certificate revocation list for peer certificates (PEM or DER); reloaded for each
     /// connection.
     #[arg(long, requires = "peer_cert_file")]
     pub peer_crl_file: Option<PathBuf>,
-    /// Without --peer-cert-file, encrypt https:// peer URLs, and listen to everybody. --peer-trusted-ca-file is refused then.
+    /// Encrypt https:// peer traffic without authenticating peers if --peer-cert-file is not set.
+    /// Cannot be combined with --peer-trusted-ca-file.
     #[arg(
         long,
         default_value_t = false,
@@ -57,7 +60,7 @@ pub struct PeerCertificateArgs {
 }
 
 impl PeerCertificateArgs {
-    /// Checks that no authority is named which would keep nobody out.
+    /// Rejects a CA that would have no effect because peers are not authenticated.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let is_for_everybody = self.peer_auto_tls && self.peer_cert_file.is_none();
         match is_for_everybody && self.peer_trusted_ca_file.is_some() {
@@ -66,7 +69,7 @@ impl PeerCertificateArgs {
         }
     }
 
-    /// Returns the certificates, or `None` if the flags ask for none.
+    /// Returns the TLS configuration, or `None` if the flags do not enable TLS.
     pub(super) fn tls(&self) -> Option<Tls> {
         let (own, key) = (&self.peer_cert_file, &self.peer_key_file);
         let tls = match (own, key, &self.peer_trusted_ca_file) {
@@ -91,17 +94,18 @@ impl PeerCertificateArgs {
     }
 }
 
-/// Returns certificates of an authority whose key everybody knows. They encrypt, and prove nothing.
+/// Returns certificates signed by a CA with a publicly known key. They provide encryption but no
+/// authentication.
 fn for_everybody() -> Tls {
     Tls::new(|| make().map_err(io::Error::other)).for_name(NAME)
 }
 
-/// The name in these certificates, wherever a member is reached.
+/// The server name in these certificates, regardless of the member's address.
 const NAME: &str = "little-raft";
-/// What PKCS #8 has before the 32 bytes of an Ed25519 key.
+/// The PKCS #8 prefix of a 32-byte Ed25519 key.
 const ED25519: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
-/// Makes the certificates of `--peer-auto-tls`.
+/// Generates the certificates for `--peer-auto-tls`.
 pub(super) fn make() -> Result<Certificates, Error> {
     let known = PrivatePkcs8KeyDer::from([ED25519, &[0; 32]].concat());
     let known = KeyPair::from_pkcs8_der_and_sign_algo(&known, &PKCS_ED25519)?;

@@ -1,4 +1,4 @@
-//! The flags of automatic compaction.
+//! Flags for automatic compaction.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use super::ConfigError;
 /// The unit of --auto-compaction-retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum CompactionMode {
-    /// A time.
+    /// A duration.
     Periodic,
     /// A number of revisions.
     Revision,
 }
 
-/// The part of the history that is kept.
+/// The amount of key history to retain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
-    /// All revisions that were the newest one within this time.
+    /// All revisions that were current at some point within this duration.
     Time(Duration),
-    /// This number of revisions.
+    /// A fixed number of revisions.
     Revisions(i64),
 }
 
-/// Returns the part of the history to keep, or `None` for all of it.
+/// Returns the amount of history to retain, or `None` to retain everything.
 pub(super) fn retention(
     mode: CompactionMode,
     text: &str,
@@ -47,7 +47,7 @@ pub(super) fn retention(
             let hours = number.map(|hours| Duration::from_secs(3600) * hours);
             let time = hours.or_else(|| times::duration(text));
             let time = time.filter(|time| !time.is_zero());
-            Retention::Time(time.ok_or_else(|| bad("a time like 30m or 12h"))?)
+            Retention::Time(time.ok_or_else(|| bad("a duration such as 30m or 12h"))?)
         }
     }))
 }

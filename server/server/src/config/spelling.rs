@@ -1,9 +1,9 @@
-//! The spellings of one address. All functions take a `host:port`.
+//! Address normalization and comparison. All functions take `host:port` strings.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
-/// Returns the usual spelling of an address: small letters, the short form of IPv6, no dot at the end of a name, and no zeros before
-/// the port. Ids are made from it, so it never changes, and never depends on a name server.
+/// Normalizes an address: lowercase, compressed IPv6, no trailing dot, and no leading zeros in the
+/// port. Member IDs are derived from the result, so it must never change or depend on DNS.
 pub(super) fn usual(address: &str) -> String {
     if let Ok(literal) = address.parse::<SocketAddr>() {
         return literal.to_string();
@@ -16,7 +16,7 @@ pub(super) fn usual(address: &str) -> String {
     }
 }
 
-/// Returns whether two addresses are the same on every machine.
+/// Returns whether two addresses are equivalent on every host.
 pub(crate) fn is_same(one: &str, other: &str) -> bool {
     let meant = |address| match usual(address) {
         usual if usual.starts_with("localhost:") => usual.replacen("localhost", "127.0.0.1", 1),
@@ -25,7 +25,8 @@ pub(crate) fn is_same(one: &str, other: &str) -> bool {
     meant(one) == meant(other)
 }
 
-/// Returns whether two addresses lead from this machine to the same place. It may ask a name server.
+/// Returns whether two addresses resolve to the same endpoint on this host. May perform a DNS
+/// lookup.
 pub(crate) fn is_same_place(one: &str, other: &str) -> bool {
     is_same(one, other) || {
         let ours = places(one);

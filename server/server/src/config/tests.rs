@@ -34,7 +34,7 @@ fn ids_are_the_same_for_ever_whatever_the_token() {
 
 #[test]
 fn a_limit_out_of_range_counts_as_the_nearest_or_the_default() {
-    let with = |flags: &[&str]| config(flags).expect("any number is taken");
+    let with = |flags: &[&str]| config(flags).expect("any number should be accepted");
     let none = with(&["--max-request-bytes=0", "--auth-token-ttl=0"]);
     assert_eq!(none.request_bytes_max, 1_572_864);
     assert_eq!(none.auth_token_ttl, Duration::from_secs(300));
@@ -45,14 +45,14 @@ fn a_limit_out_of_range_counts_as_the_nearest_or_the_default() {
 #[test]
 fn a_client_url_may_name_a_socket() {
     let urls = "--listen-client-urls=unix:///run/db.sock,http://localhost:1,unix://db:2379";
-    let config = config(&[urls]).expect("it is right");
+    let config = config(&[urls]).expect("flags should be valid");
     let listens = config.client_ports.iter().map(|port| port.address.to_string());
     let expected = ["unix:///run/db.sock", "127.0.0.1:1", "unix://db:2379"];
     assert_eq!(listens.collect::<Vec<_>>(), expected);
     assert_eq!(config.client_urls[0], "unix:///run/db.sock");
 }
 
-/// Otherwise a cluster couldn't begin to use TLS.
+/// Otherwise, an existing cluster could not migrate to TLS.
 #[test]
 fn a_member_keeps_its_id_under_tls() {
     assert_eq!(replica_id("https://h:1"), replica_id("http://h:1"));
@@ -97,7 +97,7 @@ fn a_port_with_two_names_is_opened_once() {
         "--listen-peer-urls=http://localhost:1,http://127.0.0.1:1",
         "--listen-client-urls=http://[::1]:2,http://[0::1]:2",
     ]);
-    let config = config.expect("it is right");
+    let config = config.expect("flags should be valid");
     assert_eq!(
         (config.peer_addresses.len(), config.client_ports.len()),
         (1, 1)
@@ -118,7 +118,7 @@ fn a_comma_too_many_does_no_harm() {
         "--listen-peer-urls=http://localhost:2380,",
         "--initial-advertise-peer-urls=http://localhost:2380,",
     ]);
-    let config = config.expect("it is right");
+    let config = config.expect("flags should be valid");
     assert_eq!(config.initial_members.len(), 2);
     assert_eq!(
         config.client_urls,
@@ -133,7 +133,7 @@ fn who_was_added_and_has_not_started_has_no_name() {
     let flags = ["--name", "d", "--initial-cluster-state", "existing"];
     let peer = ["--initial-advertise-peer-urls", "http://h:4"];
     let config = config(&[&flags[..], &peer, &["--initial-cluster", all]].concat());
-    assert_eq!(config.expect("it is right").initial_members.len(), 4);
+    assert_eq!(config.expect("flags should be valid").initial_members.len(), 4);
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn witnesses_are_named_by_all_initial_members_and_only_by_them() {
     let is_witness = |member: &InitialMember| member.is_witness == (member.name != "default");
     assert!(config.initial_members.iter().all(is_witness) && !config.is_witness);
     assert!(with(&["--initial-witnesses", "default", "--witness"]).is_witness);
-    // A replica that joins needs no --initial-witnesses.
+    // A joining member does not need `--initial-witnesses`.
     assert!(with(&["--initial-cluster-state", "existing", "--witness"]).is_witness);
 }
 
@@ -157,7 +157,7 @@ fn bad_settings_say_what_is_wrong() {
     let cases: &[(&[&str], &str)] = &[
         (
             &["--initial-cluster", three],
-            "no entry for --name \"default\": it names ",
+            "no entry for --name \"default\" (members: ",
         ),
         (
             &["--name", "a", "--initial-cluster", three],
@@ -166,7 +166,7 @@ fn bad_settings_say_what_is_wrong() {
         (&["--initial-cluster", "a"], "\"a\" is not of the form"),
         (
             &["--initial-cluster", "a=http://h:1,a=http://h:2"],
-            "a is named twice",
+            "a is listed twice",
         ),
         (
             &[
@@ -175,33 +175,34 @@ fn bad_settings_say_what_is_wrong() {
                 "--initial-cluster",
                 "a=http://h:1,b=http://h:1",
             ],
-            "http://h:1 is named twice",
+            "http://h:1 is listed twice",
         ),
         (
             &["--listen-client-urls", "localhost:2379"],
-            "--listen-client-urls: \"localhost:2379\" is not a URL",
+            "--listen-client-urls: \"localhost:2379\" is not a valid URL",
         ),
         (
             &["--listen-client-urls", "http://localhost"],
-            "is not a URL",
+            "is not a valid URL",
         ),
-        (&["--listen-client-urls", ","], "is not a URL"),
-        (&["--listen-client-urls", "unix://"], "is not a URL"),
+        (&["--listen-client-urls", ","], "is not a valid URL"),
+        (&["--listen-client-urls", "unix://"], "is not a valid URL"),
         (
             &["--listen-client-urls", "unixs://db.sock"],
-            "needs a certificate: give --cert-file",
+            "requires a certificate; set --cert-file",
         ),
         (
             &["--listen-client-urls", "http://localhost:99999"],
-            "is not a URL",
+            "is not a valid URL",
         ),
         (
             &["--listen-client-urls", "https://localhost:2379"],
-            "\"https://localhost:2379\" needs a certificate: give --cert-file and --key-file, or --auto-tls",
+            "\"https://localhost:2379\" requires a certificate; set --cert-file and --key-file, \
+             or --auto-tls",
         ),
         (
             &["--listen-peer-urls", "https://localhost:2380"],
-            "needs a certificate: give --peer-cert-file, --peer-key-file and",
+            "requires a certificate; set --peer-cert-file, --peer-key-file and",
         ),
         (
             &[
@@ -209,26 +210,26 @@ fn bad_settings_say_what_is_wrong() {
                 "https://localhost:2380",
                 "--peer-auto-tls",
             ],
-            "\"http://localhost:2380\": either all members speak TLS with each other",
+            "\"http://localhost:2380\"; either all peer URLs must use https://",
         ),
         (
             &["--initial-advertise-peer-urls", "http://h:1,http://h:2"],
-            "names several URLs",
+            "contains several URLs",
         ),
         (
             &[
                 "--listen-peer-urls",
                 "http://localhost:1,https://localhost:2",
             ],
-            "\"https://localhost:2\": either all members speak TLS with each other",
+            "\"https://localhost:2\"; either all peer URLs must use https://",
         ),
         (&["--election-timeout", "100"], "at least five times"),
         (
             &["--initial-witnesses", "b"],
-            "has \"b\", which --initial-cluster doesn't: it names default",
+            "has \"b\", which is not in --initial-cluster (members: default)",
         ),
-        (&["--initial-witnesses", "default"], "nobody could lead"),
-        (&["--witness"], "doesn't have \"default\": name it there"),
+        (&["--initial-witnesses", "default"], "no member could become leader"),
+        (&["--witness"], "does not list \"default\"; add it"),
         (
             &[
                 "--initial-cluster",
@@ -236,7 +237,7 @@ fn bad_settings_say_what_is_wrong() {
                 "--initial-witnesses",
                 "default",
             ],
-            "this replica: start it with --witness",
+            "this member, \"default\"; start it with --witness",
         ),
         (
             &[
@@ -245,7 +246,7 @@ fn bad_settings_say_what_is_wrong() {
                 "--initial-cluster-state",
                 "existing",
             ],
-            "names only this replica",
+            "lists only this member",
         ),
     ];
     for (flags, text) in cases {

@@ -1,15 +1,17 @@
-//! etcd's flags for traces in the format of OpenTelemetry.
+//! etcd's flags for OpenTelemetry tracing.
 
 use clap::{ArgAction, Args, value_parser};
 use tonic::transport::Uri;
 
-/// The sampling rate counts the calls among this many.
+/// The sampling rate is expressed per million requests.
 const MILLION: u32 = 1_000_000;
 
-/// Where traces go, and how many. Each flag also has its name of etcd 3.5, which begins with `--experimental-`.
+/// Distributed tracing flags. Each is also accepted under its etcd 3.5 name, with the prefix
+/// `--experimental-`.
 #[derive(Args, Clone, Debug)]
 pub struct TraceArgs {
-    /// Send traces of calls to a collector for OpenTelemetry. The trace of a write shows where its time went.
+    /// Export request traces to an OpenTelemetry collector. A trace of a write shows the latency of
+    /// each stage.
     #[arg(
         long,
         default_value_t = false,
@@ -19,19 +21,21 @@ pub struct TraceArgs {
         action = ArgAction::Set
     )]
     enable_distributed_tracing: bool,
-    /// Host and port of that collector. It speaks OTLP over gRPC, without TLS.
+    /// Host and port of the collector (OTLP over gRPC, without TLS).
     #[arg(long, default_value = "localhost:4317", value_parser = collector)]
     distributed_tracing_address: Uri,
-    /// Name of the service in traces; the same on all members.
+    /// Service name in traces; should be the same on all members.
     #[arg(long, default_value = "etcd")]
     distributed_tracing_service_name: String,
-    /// Name of this member in traces [default: none]
+    /// Instance ID of this member in traces [default: none]
     #[arg(long)]
     distributed_tracing_instance_id: Option<String>,
-    /// Calls to trace among a million. A client that sends a traceparent decides for its call.
+    /// Number of requests to sample per million. A traceparent header from the client overrides
+    /// sampling.
     #[arg(long, default_value_t = 0, value_parser = value_parser!(u32).range(..=i64::from(MILLION)))]
     distributed_tracing_sampling_rate: u32,
-    // An alias would do for the command line, but not for variables and the file.
+    // A clap alias would cover the command line, but not environment variables or the configuration
+    // file.
     #[arg(long, hide = true, default_missing_value = "true", num_args = 0..=1, require_equals = true)]
     experimental_enable_distributed_tracing: Option<bool>,
     #[arg(long, hide = true, value_parser = collector)]
@@ -44,21 +48,22 @@ pub struct TraceArgs {
     experimental_distributed_tracing_sampling_rate: Option<u32>,
 }
 
-/// The checked settings for traces.
+/// The validated tracing configuration.
 #[derive(Clone, Debug)]
 pub struct TraceConfig {
     /// The collector's URL.
     pub collector: Uri,
-    /// The name of the service.
+    /// The service name.
     pub service: String,
-    /// The name of this member, if it has one in traces.
+    /// This member's instance ID, if set.
     pub instance: Option<String>,
-    /// The share of the calls to trace, from 0 to 1. It counts for calls whose client has not decided.
+    /// The fraction of requests to sample, from 0 to 1. Applies to requests that carry no sampling
+    /// decision.
     pub share: f64,
 }
 
 impl TraceArgs {
-    /// Returns the settings, if traces are wanted.
+    /// Returns the configuration, or `None` if tracing is disabled.
     pub(super) fn config(&self) -> Option<TraceConfig> {
         let args = self.clone();
         let is_on = args.experimental_enable_distributed_tracing;
@@ -81,7 +86,7 @@ impl TraceArgs {
 fn collector(address: &str) -> Result<Uri, &'static str> {
     let url = format!("http://{address}").parse::<Uri>().ok();
     let url = url.filter(|url| url.port().is_some() && url.path() == "/");
-    url.ok_or("give a host and a port, like localhost:4317")
+    url.ok_or("expected a host and port, such as localhost:4317")
 }
 
 #[cfg(test)]
@@ -99,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_flags_for_traces_have_etcds_defaults_and_both_of_its_spellings() {
-        let read = |line: &str| config(line).expect("it is right");
+        let read = |line: &str| config(line).expect("flags should be valid");
         assert_eq!(read("--distributed-tracing-sampling-rate=5"), None);
         let defaults = ("http://localhost:4317/".into(), "etcd".into(), None, 0.0);
         assert_eq!(read("--enable-distributed-tracing"), Some(defaults));

@@ -1,4 +1,4 @@
-//! URLs in flags. One looks like `http://host:port`.
+//! Parsing of `http://host:port` URLs in flags.
 
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::ConfigError;
 
-/// Returns the parts of a flag, which are separated by commas. A comma too many does no harm.
+/// Splits a comma-separated flag value, ignoring empty items.
 pub(crate) fn listed(flag: &str) -> impl Iterator<Item = &str> {
     let all = flag.split(',').map(str::trim);
     all.filter(|part| !part.is_empty())
@@ -22,7 +22,7 @@ pub(crate) fn single<'a>(flag: &'static str, urls: &'a str) -> Result<&'a str, C
     Ok(url)
 }
 
-/// Returns the URLs in a flag, at least one.
+/// Returns the URLs in a flag, which must contain at least one.
 pub(super) fn several<'a>(flag: &'static str, text: &'a str) -> Result<Vec<&'a str>, ConfigError> {
     let urls: Vec<&str> = listed(text).collect();
     match urls.is_empty() {
@@ -39,7 +39,7 @@ pub(super) fn several<'a>(flag: &'static str, text: &'a str) -> Result<Vec<&'a s
 pub enum Address {
     /// A TCP port.
     Tcp(SocketAddr),
-    /// A socket in the file system. Only programs on this machine reach it.
+    /// A Unix domain socket.
     Unix(PathBuf),
 }
 
@@ -52,14 +52,14 @@ impl fmt::Display for Address {
     }
 }
 
-/// Returns the path in a URL like `unix:///run/etcd.sock`, and whether it asks for TLS, as `unixs://` does.
+/// Returns the path of a URL such as `unix:///run/etcd.sock`, and whether it uses TLS (`unixs://`).
 pub(super) fn socket(url: &str) -> Option<(&str, bool)> {
     let (scheme, path) = url.trim().split_once("://")?;
     let is_tls = scheme == "unixs";
     (!path.is_empty() && (is_tls || scheme == "unix")).then_some((path, is_tls))
 }
 
-/// A URL in its parts.
+/// A parsed URL.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Url<'a> {
     pub(crate) is_tls: bool,
@@ -74,7 +74,7 @@ impl Url<'_> {
     }
 }
 
-/// Takes a URL apart.
+/// Parses a URL.
 pub(crate) fn parse<'a>(flag: &'static str, url: &'a str) -> Result<Url<'a>, ConfigError> {
     let bad = || ConfigError::BadUrl {
         flag,
@@ -99,7 +99,8 @@ pub(crate) fn authority<'a>(flag: &'static str, url: &'a str) -> Result<&'a str,
     Ok(parse(flag, url)?.authority)
 }
 
-/// Returns whether `host` is a name or an IP address. No name ends in a number: such a text is an IPv4 address, or nothing.
+/// Returns whether `host` is a valid host name or IP address. If its last label is numeric, it must
+/// be an IPv4 address.
 fn is_host(host: &str) -> bool {
     if let Some(rest) = host.strip_prefix('[') {
         let address = rest.strip_suffix(']');
@@ -114,7 +115,7 @@ fn is_host(host: &str) -> bool {
     labels.all(|label| !label.is_empty() && label.len() < 64 && label.bytes().all(is_in_names))
 }
 
-/// Returns the address that a `host:port` stands for on this machine.
+/// Resolves a `host:port` to a socket address.
 pub(super) fn resolve(flag: &'static str, address: &str) -> Result<SocketAddr, ConfigError> {
     let unresolved = |reason: String| ConfigError::Unresolved {
         flag,
@@ -125,14 +126,14 @@ pub(super) fn resolve(flag: &'static str, address: &str) -> Result<SocketAddr, C
         .to_socket_addrs()
         .map_err(|error| unresolved(error.to_string()))?
         .collect();
-    // Most clients try IPv4 first when a name has both kinds of address.
+    // Prefer IPv4, because most clients try it first.
     let first = found
         .iter()
         .find(|address| address.is_ipv4())
         .or(found.first());
     first
         .copied()
-        .ok_or_else(|| unresolved("the name is unknown".into()))
+        .ok_or_else(|| unresolved("unknown host".into()))
 }
 
 #[cfg(test)]

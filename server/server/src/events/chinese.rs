@@ -1,4 +1,4 @@
-//! The events in Chinese, with the same facts as their English text.
+//! Chinese translations of the events.
 
 use little_raft::cluster::{Member, Role};
 use little_raft::error::StopReason;
@@ -6,7 +6,7 @@ use little_raft::error::StopReason;
 use little_raft::internals::{Campaign, IgnoreReason, StepDown, VoteRefusal};
 use little_raft::status::{Event, RaftEvent, Repair, State};
 
-/// Returns what has happened, without the replica. An event without a sentence here stays English.
+/// Describes an event without naming the replica. Falls back to English if there is no translation.
 pub fn sentence(event: &Event) -> String {
     match event {
         Event::Raft(event) => raft(event),

@@ -23,7 +23,7 @@ fn leadership(state: State, leader: Option<ReplicaId>) -> RaftEvent {
     }
 }
 
-/// Everything that the algorithm tells, with all causes.
+/// Returns every Raft event, with every cause.
 fn of_the_algorithm() -> Vec<RaftEvent> {
     let refusals = [
         VoteRefusal::HasLeader(Some(ReplicaId(3))),
@@ -99,7 +99,7 @@ fn told() -> Vec<Event> {
             duration: TIME,
             successor: OTHER,
         },
-        Event::Warning("a file can't be removed: error 2".to_owned()),
+        Event::Warning("cannot remove a file: error 2".to_owned()),
         Event::Flushed(TIME),
     ];
     all.extend(of_the_algorithm().into_iter().map(Event::Raft));
@@ -107,7 +107,7 @@ fn told() -> Vec<Event> {
     all
 }
 
-/// Returns the words with digits: ids, positions, terms and times.
+/// Returns the words that contain digits: IDs, positions, terms and durations.
 fn figures(text: &str) -> Vec<&str> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || "@.".contains(c);
     let words = text.split(|c| !is_part(c));
@@ -122,7 +122,7 @@ fn figures(text: &str) -> Vec<&str> {
 #[test]
 fn both_languages_have_the_same_ids_positions_and_times() {
     for event in told() {
-        let told = page_event(|| 1.5, ReplicaId(1), &event).expect("it is told");
+        let told = page_event(|| 1.5, ReplicaId(1), &event).expect("event should be shown");
         assert_eq!(told.replica.as_deref(), Some("1"));
         let Text { en, zh } = told.text;
         assert_eq!(figures(&en), figures(&zh), "{en}\n{zh}");

@@ -1,4 +1,4 @@
-//! The metrics of the archive. Every member reports its lag and its clock offset.
+//! Archive metrics. Every member reports its archive lag and clock offset.
 
 use std::time::SystemTime;
 
@@ -19,15 +19,15 @@ impl ArchiveMetrics {
         Self {
             is_writer: to.gauge(
                 "little_raft_archive_is_writer",
-                "1 if this member writes the archive.",
+                "1 if this member writes the archive, otherwise 0.",
             ),
             behind_since: to.gauge(
-                "little_raft_archive_behind_since_timestamp_seconds",
-                "Since when nothing was archived; 0 while the archive is up to date.",
+                "little_raft_archive_lagging_since_timestamp_seconds",
+                "Unix time since which the archive has been lagging; 0 if it is up to date.",
             ),
             last_snapshot: to.gauge(
                 "little_raft_archive_last_snapshot_timestamp_seconds",
-                "When the newest snapshot was archived.",
+                "Unix time at which the latest snapshot was archived.",
             ),
             clock_offset: to.gauge(
                 "little_raft_archive_clock_offset_seconds",

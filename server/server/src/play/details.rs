@@ -1,15 +1,15 @@
-//! The moments of a run that are shown in full: those around elections.
+//! Selects the periods of a run to show in full detail: those around elections.
 
 use little_raft::internals::Campaign;
 use little_raft::status::{Event, RaftEvent, State};
 use little_raft_tools::record::TimedEvent;
 
-/// The time before and after an election that is shown in full, in nanoseconds.
+/// The time shown in detail before and after an election, in nanoseconds.
 const MARGIN: u64 = 2_000_000_000;
-/// All that is shown in full takes no longer, in nanoseconds. The newest elections count.
+/// The maximum total time shown in detail, in nanoseconds. Recent elections take priority.
 const LONGEST: u64 = 200_000_000_000;
 
-/// Spans of time, the newest first.
+/// Time ranges, newest first.
 #[derive(Debug, Default)]
 pub struct Details(Vec<(u64, u64)>);
 
@@ -38,19 +38,21 @@ impl Details {
         Self(spans)
     }
 
-    /// Whether this moment is shown in full.
+    /// Returns whether `time` is shown in detail.
     pub fn include(&self, time: u64) -> bool {
         let at = self.0.partition_point(|(from, _)| *from > time);
         self.0.get(at).is_some_and(|(_, to)| time <= *to)
     }
 
-    /// Whether a message that arrives at this moment may have been sent at one that is shown in full.
+    /// Returns whether a message that arrives at `time` may have been sent during a detailed
+    /// period.
     pub fn precede(&self, time: u64) -> bool {
         self.include(time) || self.include(time.saturating_sub(MARGIN))
     }
 }
 
-/// Whether a leader comes or goes. A replica that is cut off campaigns again and again, and nothing comes of it.
+/// Returns whether an event starts or ends a leadership. The repeated, unsuccessful campaigns of a
+/// partitioned replica are excluded.
 fn is_election(event: &Event) -> bool {
     match event {
         Event::Raft(RaftEvent::Leadership { state, .. }) => *state == State::Leader,

@@ -1,4 +1,4 @@
-//! A group that does again what its replicas have recorded, side by side.
+//! Replays the recordings of all replicas of a cluster in timestamp order.
 
 use std::collections::VecDeque;
 
@@ -14,12 +14,12 @@ use super::look::{self, Look, millis};
 use super::messages::{self, Messages};
 use super::votes::Votes;
 
-/// The newest frames are kept, so that a page can hold them.
+/// The maximum number of frames, so that the dashboard can load them. The oldest are dropped.
 pub const FRAMES_MAX: usize = 20_000;
-/// Apart from elections, there is a frame in this time at most, in nanoseconds.
+/// The minimum interval between frames outside of elections, in nanoseconds.
 const CALM: u64 = 1_000_000_000;
 
-/// A group that is played.
+/// A cluster being replayed.
 pub struct Group {
     replicas: Vec<Replica>,
     details: Details,
@@ -29,7 +29,7 @@ pub struct Group {
     is_changed: bool,
     /// The time of the last frame.
     shown: u64,
-    /// The group at each moment, without messages and events.
+    /// The cluster state at each frame, without messages and events.
     pub frames: VecDeque<Frame>,
     /// Whether older frames were dropped.
     pub is_cut: bool,
@@ -42,28 +42,29 @@ pub struct Group {
 struct Replica {
     playback: Playback,
     look: Option<Look>,
-    /// The times of its first and its last step.
+    /// The times of the replica's first and last step.
     first: u64,
     last: Now,
 }
 
-/// The weight that a step has for the page.
+/// The significance of a step for the dashboard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     None,
-    /// The log has moved on. That can happen thousands of times in a second.
+    /// The log advanced, which can happen thousands of times per second.
     Log,
-    /// A part of an election, or another event.
+    /// An election step or another notable event.
     Election,
-    /// The replica's process has ended.
+    /// The replica's process exited.
     End,
 }
 
 impl Group {
-    /// Plays these records to the end.
+    /// Replays the recordings to the end.
     ///
     /// # Errors
-    /// If another version of this program has written them.
+    ///
+    /// Returns an error if they were written by a different version.
     pub fn play(records: &[Record], details: Details) -> Result<Self, PlayError> {
         let mut group = Self {
             replicas: records.iter().map(Replica::new).collect(),
@@ -84,7 +85,7 @@ impl Group {
         Ok(group)
     }
 
-    /// Returns the replica with the next step.
+    /// Returns the index of the replica whose next step is earliest.
     fn next(&self) -> Option<usize> {
         let due = self.replicas.iter().enumerate();
         let due = due.filter_map(|(at, replica)| Some((replica.playback.next()?.0.wall, at)));
@@ -94,7 +95,7 @@ impl Group {
     fn step(&mut self, at: usize) -> Result<(), PlayError> {
         let next = self.replicas[at].playback.next();
         let time = next.map_or(0, |(now, _)| now.wall).max(self.time);
-        // A calm begins with what the last steps have left.
+        // Before an idle period, emit a frame with the result of the previous steps.
         if self.is_changed && time >= self.time + self.least_interval() {
             self.show();
         }
@@ -120,7 +121,7 @@ impl Group {
         }
     }
 
-    /// Notes the message that a replica gets next.
+    /// Records the message that a replica is about to receive.
     fn hear(&mut self, at: usize) {
         let playback = &self.replicas[at].playback;
         if let (Some((_, Step::Input(Input::Message(message)))), Some(raft)) =
@@ -156,7 +157,7 @@ impl Group {
         change
     }
 
-    /// Makes a frame of the present moment. An input and the outputs after it are one moment.
+    /// Emits a frame for the current time. An input and its outputs share one frame.
     fn show(&mut self) {
         let time = millis(self.time);
         if self.frames.back().is_some_and(|last| last.time == time) {
@@ -175,7 +176,7 @@ impl Group {
         (self.shown, self.is_changed) = (self.time, false);
     }
 
-    /// A record that ends long before the others is that of a dead replica.
+    /// Marks a replica as down if its recording ends long before the others.
     fn mark_the_dead(&mut self) {
         for replica in self.replicas.iter().filter(|replica| replica.is_dead_at(self.time)) {
             let Some(raft) = replica.playback.raft() else {
@@ -190,7 +191,7 @@ impl Group {
         }
     }
 
-    /// Whether the record of this replica says what has reached it after this time.
+    /// Returns whether a replica's recording covers the messages that it received after `time`.
     pub fn knows(&self, id: ReplicaId, time: u64) -> bool {
         self.replicas.iter().any(|replica| {
             let raft = replica.playback.raft();
@@ -220,7 +221,7 @@ impl Replica {
         self.playback.step()
     }
 
-    /// Compares the replica with what it was.
+    /// Classifies how the replica has changed since the previous step.
     fn change(&mut self) -> Change {
         let look = self.playback.raft().map(Look::at);
         let before = std::mem::replace(&mut self.look, look);
@@ -233,14 +234,15 @@ impl Replica {
         }
     }
 
-    /// Whether its process has ended, and the next step is of another one.
+    /// Returns whether the next step belongs to a new incarnation of the process.
     fn restarts(&self) -> bool {
         let boot = self.playback.raft().map(|raft| raft.config().boot);
         let next = self.playback.next();
         matches!(next, Some((_, Step::State(raft))) if boot.is_some_and(|boot| boot != raft.config().boot))
     }
 
-    /// Whether it has done nothing for so long, at the end of all records, that it can't run.
+    /// Returns whether the recording ends so long before `end` that the replica must have been
+    /// down.
     fn is_dead_at(&self, end: u64) -> bool {
         let timeout = self
             .playback
@@ -250,7 +252,7 @@ impl Replica {
         self.playback.next().is_none() && end > self.last.wall + patience
     }
 
-    /// Returns the replica as the page shows it at this time. Before its first step there is none.
+    /// Returns the replica's dashboard state at `time`, or `None` before its first step.
     fn show(&self, time: u64) -> Option<little_raft_page::frame::Replica> {
         let condition = match self.restarts() {
             true => Condition::Down,

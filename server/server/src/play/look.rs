@@ -1,4 +1,4 @@
-//! From the algorithm to a replica on the page.
+//! Converts the state of the Raft core to the dashboard's representation.
 
 use little_raft::cluster::ReplicaId;
 use little_raft::status;
@@ -7,22 +7,22 @@ use little_raft_tools::record::player::{self, Now, Raft};
 
 use crate::views;
 
-/// The page shows the terms of so many entries.
+/// The number of most recent entries whose terms are shown.
 const TERMS: u64 = 12;
-/// Replicas have so many letters of their ids for a name. A server's id is sixteen digits long.
+/// The number of leading ID digits used as a default name. A full ID has sixteen.
 const NAME: usize = 4;
 
-/// The parts of a replica that the page shows and a step may change, to compare.
+/// The displayed parts of a replica's state, used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Look {
-    /// The state, the term and the leader: these change in elections.
+    /// The role, term and leader, which change during elections.
     pub leadership: (status::State, u64, Option<ReplicaId>),
     log: [u64; 4],
     followers: usize,
 }
 
 impl Look {
-    /// Looks at a replica.
+    /// Captures the current state of a replica.
     pub fn at(raft: &Raft) -> Self {
         Self {
             leadership: (raft.state(), raft.term(), raft.leader()),
@@ -37,7 +37,7 @@ impl Look {
     }
 }
 
-/// Returns a replica as the page shows it at this time.
+/// Returns a replica's dashboard state at `now`.
 pub fn replica(raft: &Raft, now: Now, condition: Condition) -> Replica {
     let id = raft.config().id.to_string();
     let member = raft.membership().member(raft.config().id);
@@ -86,7 +86,7 @@ fn follower(follower: player::Follower) -> Follower {
     }
 }
 
-/// Returns nanoseconds in milliseconds.
+/// Converts nanoseconds to milliseconds.
 pub fn millis(nanos: u64) -> f64 {
     nanos as f64 / 1e6
 }

@@ -1,4 +1,4 @@
-//! The messages on their way: each is found in the sender's record when it leaves, and in the recipient's when it arrives.
+//! Matches each message in the sender's recording with its arrival in the recipient's recording.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -10,16 +10,17 @@ use little_raft_tools::record::player::{Body, Format, Message, VoteKind};
 
 use super::look::millis;
 
-/// Of the messages that replicate the log, one in this time is shown of each kind, in nanoseconds. There can be thousands.
+/// The sampling interval for each kind of replication message, in nanoseconds. There can be
+/// thousands per second.
 pub const BUSY: u64 = 10_000_000;
 
 /// The messages of a run.
 #[derive(Default)]
 pub struct Messages {
     sent: Vec<Sent>,
-    /// By content, with the times.
+    /// The content hash and time of each arrival.
     arrived: BTreeSet<(u64, u64)>,
-    /// When the last of each kind was sent.
+    /// The last send time per sender, recipient and kind.
     last: HashMap<(ReplicaId, ReplicaId, &'static str), u64>,
 }
 
@@ -29,12 +30,13 @@ struct Sent {
     from: ReplicaId,
     to: ReplicaId,
     kind: &'static str,
-    /// Whether it was to leave after a flush. A newer reply may have taken its place.
+    /// Whether the message was held back until a sync. It may have been superseded by a newer
+    /// reply.
     is_prepared: bool,
 }
 
 impl Messages {
-    /// Takes in that a replica has sent this, or has prepared it. Returns whether it is shown.
+    /// Records that a replica sent or prepared a message. Returns whether the message is shown.
     pub fn sent(&mut self, time: u64, message: &Message, is_prepared: bool) -> bool {
         let (from, to, kind) = (message.from, message.to, kind(&message.body));
         let last = self.last.entry((from, to, kind)).or_default();
@@ -53,13 +55,13 @@ impl Messages {
         true
     }
 
-    /// Takes in that this has reached its recipient.
+    /// Records the arrival of a message.
     pub fn arrived(&mut self, time: u64, message: &Message) {
         self.arrived.insert((content(message), time));
     }
 
-    /// Returns all in the order in which they were sent. A message is left out if nobody knows whether it has arrived:
-    /// `is_known` says whether a replica's record covers the time after this moment.
+    /// Returns the messages in send order, omitting those whose delivery is unknown. `is_known`
+    /// returns whether a replica's recording covers the period after a given time.
     pub fn matched(mut self, is_known: impl Fn(ReplicaId, u64) -> bool) -> Vec<frame::Message> {
         let mut all = Vec::new();
         for sent in self.sent {
@@ -75,7 +77,7 @@ impl Messages {
                 to: sent.to.to_string(),
                 kind: sent.kind.to_owned(),
                 sent: millis(sent.time),
-                // The clocks of machines differ a little.
+                // Compensate for clock skew between hosts.
                 arrives: arrived.map(|(_, time)| millis(time.max(sent.time))),
             });
         }
@@ -85,7 +87,8 @@ impl Messages {
 }
 
 fn content(message: &Message) -> u64 {
-    // The sender knows more about its entries than the recipient's record has.
+    // Hash the recorded form, because the recipient's recording has less entry data than the
+    // sender.
     let mut recorded = BytesMut::new();
     message.encode_as(Format::Record, &mut recorded);
     let mut hasher = DefaultHasher::new();
@@ -93,7 +96,7 @@ fn content(message: &Message) -> u64 {
     hasher.finish()
 }
 
-/// Whether each message of this kind is worth a look.
+/// Returns whether messages of this kind are rare enough to show all of them.
 pub fn is_rare(body: &Body) -> bool {
     matches!(
         body,
@@ -106,7 +109,7 @@ pub fn is_rare(body: &Body) -> bool {
     )
 }
 
-/// Returns the kind in the paper's words.
+/// Returns the message's name, following the Raft paper.
 fn kind(body: &Body) -> &'static str {
     match body {
         Body::RequestVote(request) if request.kind == VoteKind::PreVote => "PreVote",

@@ -1,4 +1,4 @@
-//! The names of members. A record has only their ids, which are sixteen hexadecimal digits.
+//! Member names for display. Recordings contain only sixteen-digit hexadecimal IDs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,12 +9,13 @@ use little_raft_tools::record::player::Frame as Step;
 
 use crate::data_dir;
 
-/// The names by id, as texts have it.
+/// Member names, keyed by the formatted ID.
 #[derive(Debug, Default)]
 pub struct Names(BTreeMap<String, String>);
 
 impl Names {
-    /// Finds the names that servers have noted in these directories. Without such a note, a member is named after its directory.
+    /// Loads the names that the servers saved in these directories, falling back to the directory
+    /// name.
     pub fn of(data_dirs: &[PathBuf], records: &[Record]) -> Self {
         let dirs = data_dirs.iter().zip(records);
         let of_dirs = dirs.filter_map(|(dir, record)| Some((id(record)?, name_of_dir(dir)?)));
@@ -22,21 +23,22 @@ impl Names {
         Self::distinct(of_dirs.chain(noted).collect())
     }
 
-    /// Leaves out each name that several members have. Their ids tell them apart.
+    /// Drops names that are shared by several members, so that those are shown by ID.
     fn distinct(all: BTreeMap<String, String>) -> Self {
         let mut names = all.clone();
         names.retain(|_, name| all.values().filter(|other| *other == name).count() == 1);
         Self(names)
     }
 
-    /// Returns the text with names in place of ids.
+    /// Replaces the IDs in `text` with names.
     pub fn in_text(&self, text: &str) -> String {
         let names = self.0.iter();
         names.fold(text.to_owned(), |text, (id, name)| text.replace(id, name))
     }
 
-    /// Names the replicas of a recording. The page puts these names into its sentences. It doesn't know the members
-    /// that have no record, so their names are put into the sentences here.
+    /// Names the replicas in a recording. The dashboard substitutes these names in event texts
+    /// itself, but it does not know members without a recording, so their names are substituted
+    /// here.
     pub fn put_into(&self, recording: &mut Recording) {
         let mut others = Self(self.0.clone());
         for frame in &mut recording.frames {
@@ -54,7 +56,7 @@ impl Names {
     }
 }
 
-/// Returns the id of the replica that has written this record.
+/// Returns the ID of the replica that wrote a recording.
 fn id(record: &Record) -> Option<String> {
     match Playback::new(record).next()? {
         (_, Step::State(raft)) => Some(raft.config().id.to_string()),

@@ -1,4 +1,4 @@
-//! From the records of a group to what the page replays.
+//! Converts a cluster's flight recordings to a dashboard recording.
 
 use std::collections::VecDeque;
 
@@ -12,13 +12,14 @@ use super::look::millis;
 use super::votes::Votes;
 use crate::events::page_event;
 
-/// A lost message is shown for this time, in milliseconds.
+/// How long a lost message is shown, in milliseconds.
 const LOST: f64 = 100.0;
 
-/// Plays the records of the replicas of a group, whose `timeline` is known.
+/// Replays the replicas' flight recordings and combines them with their `timeline` of events.
 ///
 /// # Errors
-/// If another version of this program has written them.
+///
+/// Returns an error if the recordings were written by a different version.
 pub fn recording(
     records: &[Record],
     timeline: &[record::TimedEvent],
@@ -37,7 +38,7 @@ pub fn recording(
     }
     Ok(Recording {
         title: Text {
-            en: "What the replicas have done".to_owned(),
+            en: "Flight recorder replay".to_owned(),
             zh: "副本做过的事".to_owned(),
         },
         about: about(group.is_cut),
@@ -54,7 +55,8 @@ fn told(event: &record::TimedEvent, votes: &Votes) -> Option<PageEvent> {
     Some(shown)
 }
 
-/// Adds a message to each frame during which it is on its way, or to the next one if it is quicker.
+/// Adds a message to every frame during which it is in flight, or to the next frame if there is
+/// none.
 fn show_message(frames: &mut VecDeque<Frame>, message: &Message) {
     let end = message.arrives.unwrap_or(message.sent + LOST);
     let first = frames.partition_point(|frame| frame.time < message.sent);
@@ -75,15 +77,16 @@ fn tell(frames: &mut VecDeque<Frame>, shown: PageEvent) {
 }
 
 fn about(is_cut: bool) -> Text {
-    let mut en = "These replicas do again what they have recorded. Around elections each step is shown, and elsewhere about \
-                  one moment in a second. Of the messages that replicate the log, some are left out when there are many."
+    let mut en = "This is a replay of the replicas' flight recordings. It shows every step around \
+         elections, and about one frame per second otherwise. Replication messages are \
+         sampled under heavy load."
         .to_owned();
     let mut zh =
         "这些副本正在重演它们所记录的一切。选举前后显示每一步，其他时候大约每秒显示一个时刻。\
                   复制日志的消息很多时，会省略其中一部分。"
             .to_owned();
     if is_cut {
-        en += &format!(" Only the newest {FRAMES_MAX} moments are here.");
+        en += &format!(" Only the latest {FRAMES_MAX} frames are included.");
         zh += &format!("这里只有最近的 {FRAMES_MAX} 个时刻。");
     }
     Text { en, zh }

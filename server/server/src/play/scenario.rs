@@ -1,4 +1,4 @@
-//! From the last change of leader to a script that plays the same faults: a test of the algorithm, in the language of
+//! Generates a scenario that reproduces the faults before the last leader change, in the format of
 //! `library/core/tests/scenarios`.
 
 use std::collections::BTreeMap;
@@ -11,18 +11,19 @@ use little_raft_tools::record;
 
 use super::look::millis;
 
-/// Faults that were over so long before the change aren't its cause, in milliseconds.
+/// How far before the leader change faults are considered, in milliseconds.
 const BEFORE: f64 = 10_000.0;
-/// The time that the new leader gets at the end of the script, in milliseconds.
+/// How long the scenario continues after the leader change, in milliseconds.
 const AFTER: f64 = 1_000.0;
 
 const HEADER: &str = "\
 # Fails if ...
-# Put this file into library/core/tests/scenarios. This writes what the replicas do below each step:
+# Put this file in library/core/tests/scenarios. To record the expected output of each step, run:
 # UPDATE_SCENARIOS=1 cargo test -p littleraft-core --test scenarios
 ";
 
-/// Returns the script. There is none if no leader was followed by another one, or if no dead process and no slow disk came before.
+/// Returns the scenario, or `None` if there was no leader change preceded by a crash or a slow
+/// disk.
 pub fn script(recording: &Recording, timeline: &[record::TimedEvent]) -> Option<String> {
     let (old, change) = last_change(&recording.frames)?;
     let from = old.0.max(change - BEFORE);
@@ -42,7 +43,7 @@ pub fn script(recording: &Recording, timeline: &[record::TimedEvent]) -> Option<
     let names: Vec<&str> = members.iter().map(|replica| &replica.name[..]).collect();
     let replicas: Vec<String> = (1..=members.len()).map(|position| position.to_string()).collect();
     let (leader, term) = (number(&old.1), old.2);
-    // A text takes all that is written to it.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(script, "# The leader of {} changes.", names.join(", "));
     let _ = write!(script, "{HEADER}group {}", replicas.join(" "));
     let _ = writeln!(script, " leader={leader} term={term} log=1@{term}");
@@ -63,7 +64,8 @@ fn pass(script: &mut String, time: f64) {
     }
 }
 
-/// Returns the last leader that was followed by another one: since when it led, its id and its term. And when the other one came.
+/// Finds the last leader change. Returns the old leader's start time, ID and term, and the time of
+/// the change.
 fn last_change(frames: &[Frame]) -> Option<((f64, String, u64), f64)> {
     let (mut leader, mut change) = (None::<(f64, String, u64)>, None);
     for frame in frames {
@@ -86,7 +88,7 @@ fn leads(replica: &Replica) -> bool {
     replica.state == State::Leader && replica.condition == Condition::Runs
 }
 
-/// Returns when disks hung, and when they worked again.
+/// Returns the steps that stall and resume disks.
 fn slow_flushes(
     timeline: &[record::TimedEvent],
     (from, until): (f64, f64),
@@ -100,7 +102,7 @@ fn slow_flushes(
             let begin = (end - ms(took)).max(from);
             let hangs = hangs.entry(number(&timed.replica.to_string())).or_default();
             match hangs.last_mut() {
-                // The next write waited for the same disk.
+                // Merge with the previous stall, which also delayed this write.
                 Some(last) if begin <= last.1 => last.1 = end,
                 _ if begin <= until && from <= end => hangs.push((begin, end)),
                 _ => {}
@@ -116,7 +118,7 @@ fn slow_flushes(
     all.collect()
 }
 
-/// Returns when processes ended, and when they were started again.
+/// Returns the steps that crash and restart replicas.
 fn deaths<'a>(
     frames: impl Iterator<Item = &'a Frame>,
     number: &impl Fn(&str) -> usize,

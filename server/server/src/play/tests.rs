@@ -5,26 +5,26 @@ use little_raft_sim::{Histogram, Simulation};
 
 use super::*;
 
-/// Returns what the page replays of a simulated run with these faults.
+/// Runs a simulation with `faults` and returns its dashboard recording.
 fn run(seed: u64, faults: &str) -> Recording {
     let mut simulation =
         Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
     simulation.options.replicas = Some((3, 3));
-    simulation.options.faults = faults.parse().expect("they exist");
+    simulation.options.faults = faults.parse().expect("fault names should be valid");
     simulation.options.rough_ms = 4_000;
     simulation.options.record = true;
     let report = simulation.run(seed);
     assert_eq!(report.violation, None);
     assert_eq!(report.records.len(), 3);
-    let timeline = record::timeline_of(&report.records).expect("they are played");
-    recording(&report.records, &timeline).expect("this program has written them")
+    let timeline = record::timeline_of(&report.records).expect("recordings should replay");
+    recording(&report.records, &timeline).expect("recordings should replay")
 }
 
 fn events(recording: &Recording) -> impl Iterator<Item = &PageEvent> {
     recording.frames.iter().flat_map(|frame| &frame.events)
 }
 
-/// Returns the ids of those who lead in the highest term.
+/// Returns the IDs of the leaders in the highest term.
 fn leaders(frame: &Frame) -> Vec<&str> {
     let leaders = frame.replicas.iter().filter(|replica| replica.state == State::Leader);
     let term = leaders.clone().map(|replica| replica.term).max();
@@ -61,7 +61,7 @@ fn the_faults_before_a_new_leader_become_a_script() {
     assert_eq!(scenario::script(&run, &[]), None);
     run.frames.push(frame(2000.0, 0, Some(0)));
     run.frames.push(frame(2400.0, 1, Some(0)));
-    let script = scenario::script(&run, &[]).expect("another one leads");
+    let script = scenario::script(&run, &[]).expect("leader should have changed");
     let steps = "group 1 2 3 leader=1 term=4 log=1@4\ncrash 1\nrun 1400ms\nstatus\n----\n";
     assert!(script.ends_with(steps), "{script}");
 }
@@ -71,13 +71,13 @@ fn a_run_without_faults_is_shown_with_its_votes_and_messages() {
     let run = run(1, "none");
     let times: Vec<f64> = run.frames.iter().map(|frame| frame.time).collect();
     assert!(times.is_sorted());
-    let last = run.frames.last().expect("there are some");
+    let last = run.frames.last().expect("recording should have frames");
     assert_eq!(leaders(last).len(), 1, "{last:?}");
     assert!(last.replicas.iter().all(|replica| replica.log.applied > 0));
 
     let mut texts = events(&run).map(|event| &event.text);
-    let elected = texts.find(|text| text.en.starts_with("leads in term"));
-    let elected = elected.expect("somebody leads");
+    let elected = texts.find(|text| text.en.starts_with("became leader"));
+    let elected = elected.expect("a leader should be elected");
     assert!(
         elected.en.contains("voted for it. Its log ends at"),
         "{elected:?}"
@@ -108,8 +108,8 @@ fn apart_from_elections_there_is_about_a_frame_in_a_second() {
         let during = run.frames.iter().filter(|frame| (from..to).contains(&frame.time));
         during.count()
     };
-    let elected = events(&run).find(|event| event.text.en.starts_with("leads in"));
-    let elected = elected.expect("somebody leads").time;
+    let elected = events(&run).find(|event| event.text.en.starts_with("became leader"));
+    let elected = elected.expect("a leader should be elected").time;
     assert!(count(elected, elected + 1_000.0) > 20);
     assert!((1..=3).contains(&count(elected + 2_010.0, elected + 3_510.0)));
 }
@@ -120,12 +120,12 @@ fn a_replica_that_was_killed_is_down_until_it_starts_again() {
         let mut conditions = frame.replicas.iter().map(|replica| replica.condition);
         conditions.any(|condition| condition == Condition::Down)
     };
-    // Each seed draws its faults.
+    // Faults are random, so try several seeds.
     let mut runs = (1..10).map(|seed| run(seed, "kill"));
     let run = runs.find(|run| run.frames.iter().any(is_down));
     let last = run.and_then(|mut run| run.frames.pop());
-    let last = last.expect("a replica was killed");
-    assert!(!is_down(&last), "all was repaired: {last:?}");
+    let last = last.expect("some run should kill a replica");
+    assert!(!is_down(&last), "a replica is still down: {last:?}");
 }
 
 #[test]

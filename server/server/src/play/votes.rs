@@ -1,4 +1,4 @@
-//! The votes of elections, and the ends of the voters' logs.
+//! Tracks the votes in each election and the voters' last log positions.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,15 @@ use little_raft_tools::record::player::{self, Body, Message, VoteKind};
 /// The votes of all elections.
 #[derive(Debug, Default)]
 pub struct Votes {
-    /// By candidate and term: where its log ended, and who had voted for it before it led.
+    /// For each candidate and term, the candidate's last log position and the votes received before
+    /// it became leader.
     elections: BTreeMap<(ReplicaId, u64), (Position, Vec<ReplicaId>)>,
-    /// By voter and term: where its log ended when it voted.
+    /// For each voter and term, the voter's last log position when it voted.
     logs: BTreeMap<(ReplicaId, u64), Position>,
 }
 
 impl Votes {
-    /// Takes in that this replica gives a vote.
+    /// Records a vote that `voter` grants.
     pub fn sent(&mut self, voter: &player::Raft, message: &Message) {
         if is_vote(&message.body) {
             let key = (message.from, message.term);
@@ -27,7 +28,7 @@ impl Votes {
         }
     }
 
-    /// Takes in that a vote reaches this replica.
+    /// Records a vote that `candidate` receives.
     pub fn arrived(&mut self, candidate: &player::Raft, message: &Message) {
         let term = message.term;
         let counts = candidate.state() == State::Candidate && candidate.term() == term;
@@ -40,7 +41,7 @@ impl Votes {
         }
     }
 
-    /// Returns what to add to the text of this event: if a leader was elected, who has voted for it.
+    /// If the event is an election win, returns a suffix for its text that lists the voters.
     pub fn reason(&self, timed: &TimedEvent) -> Option<Text> {
         let Event::Raft(RaftEvent::Leadership { term, state, .. }) = &timed.event else {
             return None;

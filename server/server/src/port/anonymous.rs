@@ -1,6 +1,8 @@
-//! Connections on which nobody has logged in. Everybody can open them, so they get little, and make way for newer ones.
+//! Limits for unauthenticated connections. Anyone can open them, so they get few resources and are
+//! evicted in favor of newer ones.
 //!
-//! A connection is anonymous until a call on it proves a user. If the cluster has no users, any call of the API does.
+//! A connection is anonymous until one of its requests authenticates a user. If authentication is
+//! disabled, any API request is sufficient.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -13,15 +15,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// The most anonymous connections.
+/// The maximum number of anonymous connections.
 const CONNECTIONS_MAX: usize = 8192;
-/// The most calls under way on all anonymous connections together.
+/// The maximum number of in-flight requests across all anonymous connections.
 const CALLS_MAX: usize = 1024;
-/// Time that a connection has for its login before a newer one may take its place.
+/// The grace period for authenticating, after which a connection may be evicted.
 const LOGIN_TIME: Duration = Duration::from_secs(1);
-/// The connections of an address that has more of them get no such time. Otherwise one address could fill the system's queue.
+/// An address with more anonymous connections than this gets no grace period, so that it cannot
+/// fill the listen backlog.
 const FEW: usize = 64;
-/// Time between two searches for a connection that has had this time.
+/// The interval between searches for an evictable connection.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// All anonymous connections of a server.
@@ -30,10 +33,11 @@ pub(super) struct Anonymous {
     state: Mutex<State>,
 }
 
-/// Invariant: `calls` is the sum of the calls of `connections`, and `addresses` has the numbers of `connections` and no empty set.
+/// Invariant: `calls` is the total of the requests in `connections`. `addresses` contains exactly
+/// the keys of `connections` and has no empty sets.
 #[derive(Default)]
 struct State {
-    /// The connections by number, and so the oldest first.
+    /// The connections by sequence number, oldest first.
     connections: BTreeMap<u64, Entry>,
     addresses: HashMap<Option<IpAddr>, BTreeSet<u64>>,
     calls: usize,
@@ -56,7 +60,7 @@ impl Anonymous {
         })
     }
 
-    /// Adds a new connection, once there is a place for it.
+    /// Registers a new connection, waiting for a free slot if necessary.
     pub async fn add(self: &Arc<Self>, address: Option<IpAddr>) -> Arc<Login> {
         let place = self.take_place(&self.places).await;
         let closed = CancellationToken::new();
@@ -80,14 +84,15 @@ impl Anonymous {
         })
     }
 
-    /// Takes one of `places` for a new connection. If none is free, an anonymous connection is closed.
+    /// Acquires a permit from `places` for a new connection, evicting an anonymous connection if
+    /// none is available.
     pub async fn take_place(&self, places: &Arc<Semaphore>) -> OwnedSemaphorePermit {
         loop {
             if places.available_permits() == 0 {
                 self.state().close_oldest();
             }
             if let Ok(place) = timeout(SEARCH_INTERVAL, Arc::clone(places).acquire_owned()).await {
-                return place.expect("nobody closes it");
+                return place.expect("semaphore should never be closed");
             }
         }
     }
@@ -98,7 +103,7 @@ impl Anonymous {
 }
 
 impl State {
-    /// Closes the oldest connection of the address that has the most.
+    /// Closes the oldest connection of the address with the most connections.
     fn close_oldest(&mut self) {
         let addresses = self.addresses.values();
         let oldest =
@@ -110,7 +115,7 @@ impl State {
         }
     }
 
-    /// Closes the connection with the most calls; among equal ones, the oldest.
+    /// Closes the connection with the most in-flight requests, preferring the oldest on a tie.
     fn close_busiest(&mut self) {
         let newest_first = self.connections.iter().rev();
         if let Some((&number, _)) = newest_first.max_by_key(|(_, entry)| entry.calls) {
@@ -128,7 +133,7 @@ impl State {
         let entry = self.connections.remove(&number)?;
         self.calls -= entry.calls;
         let numbers = self.addresses.get_mut(&entry.address);
-        let numbers = numbers.expect("each connection is listed");
+        let numbers = numbers.expect("connection should be indexed by address");
         numbers.remove(&number);
         if numbers.is_empty() {
             self.addresses.remove(&entry.address);
@@ -137,7 +142,7 @@ impl State {
     }
 }
 
-/// Knows whether somebody has logged in on one connection.
+/// The authentication state of one connection.
 pub(crate) struct Login {
     all: Arc<Anonymous>,
     number: u64,
@@ -146,7 +151,7 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Notes that a call has proved its user. The bounds of anonymous connections then no longer hold for this one.
+    /// Marks the connection as authenticated, which lifts the limits for anonymous connections.
     pub fn succeed(&self) {
         if self.is_anonymous() {
             self.is_anonymous.store(false, Ordering::Relaxed);
@@ -154,7 +159,8 @@ impl Login {
         }
     }
 
-    /// Counts a call until the result is dropped, if the connection is anonymous. A call too many closes the busiest connection.
+    /// If the connection is anonymous, counts a request until the returned guard is dropped.
+    /// Exceeding the limit closes the busiest connection.
     pub(super) fn count_call(self: &Arc<Self>) -> Option<Call> {
         if !self.is_anonymous() {
             return None;
@@ -168,17 +174,17 @@ impl Login {
         Some(Call(Arc::clone(self)))
     }
 
-    /// Waits until the connection has to make way for others.
+    /// Waits until the connection is evicted.
     pub async fn closed(&self) {
         self.closed.cancelled().await;
     }
 
-    /// Returns whether nobody has logged in yet.
+    /// Returns whether the connection is still unauthenticated.
     pub fn is_anonymous(&self) -> bool {
         self.is_anonymous.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of the connection, from 1.
+    /// Returns the connection's sequence number, starting at 1.
     pub(super) fn number(&self) -> u64 {
         self.number
     }
@@ -190,7 +196,7 @@ impl Drop for Login {
     }
 }
 
-/// A call under way on an anonymous connection.
+/// An in-flight request on an anonymous connection.
 pub(super) struct Call(Arc<Login>);
 
 impl Drop for Call {

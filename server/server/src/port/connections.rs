@@ -1,5 +1,5 @@
-//! Connections of clients. Their number is limited, so that the replica always has enough open files. A client that
-//! doesn't complete its TLS handshake in time is disconnected.
+//! Client connections. Their number is limited, so that the replica never runs out of file
+//! descriptors. A client that does not complete its TLS handshake in time is disconnected.
 
 use std::io;
 use std::pin::Pin;
@@ -25,25 +25,25 @@ use crate::port::unfinished::Unfinished;
 use crate::port::unread::MemoryBudget;
 use crate::work::Origin;
 
-/// The most open files that macOS allows when it reports no limit.
+/// The open file limit on macOS when the system reports no limit.
 const FILES_MAX: u64 = 10_240;
-/// Time that a client has to complete its first request, and its TLS handshake before that.
+/// The timeout for completing the TLS handshake and the first request.
 pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// An anonymous client is read in portions of this size, with a pause after each. The HTTP/2 library keeps the memory for its largest
-/// burst of frames, and a frame of ten bytes takes hundreds there.
+/// Reads from an anonymous client pause after this many bytes. The HTTP/2 library retains the
+/// memory for its largest burst of frames, and a ten-byte frame occupies hundreds of bytes there.
 const PORTION_BYTES: usize = 8 << 10;
 const PORTION_PAUSE: Duration = Duration::from_millis(5);
-/// Pause after a client couldn't be accepted. The system has most likely run out of something, and the port stays
-/// ready.
+/// The backoff after a failed `accept`. The likely cause is resource exhaustion, during which the
+/// socket stays readable.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The bytes of a client, as they come or under TLS.
+/// A client's byte stream, in plaintext or TLS.
 pub(super) type Bytes = Either<Stream, Box<TlsStream<Stream>>>;
 
 /// The accepted clients of one port.
 pub(crate) type Clients = ReceiverStream<Client>;
 
-/// The bounds on what all clients together may take.
+/// The resource limits shared by all clients.
 #[derive(Clone)]
 pub(crate) struct Places {
     connections: Arc<Semaphore>,
@@ -52,12 +52,13 @@ pub(crate) struct Places {
     unread: MemoryBudget,
 }
 
-/// Raises the limit of open files as far as the system allows, and returns places for half of them. The other half
-/// is for the replica: its log must never lack a file. A message of a user may have `message_bytes_max` bytes.
+/// Raises the open file limit to the maximum and allots half of it to client connections. The other
+/// half is reserved for the replica, whose log must always be able to open files. Authenticated
+/// clients may send messages of up to `message_bytes_max` bytes.
 pub(crate) fn places(message_bytes_max: usize) -> Places {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let current = Some(maximum.unwrap_or(FILES_MAX));
-    // If the system refuses, the old limit stays.
+    // On failure, the old limit remains in effect.
     let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
     let files = getrlimit(Resource::Nofile).current.unwrap_or(FILES_MAX);
     let places = usize::try_from(files / 2).unwrap_or(usize::MAX);
@@ -69,8 +70,9 @@ pub(crate) fn places(message_bytes_max: usize) -> Places {
     }
 }
 
-/// Accepts clients for as long as somebody serves them, under TLS if there are `handshakes`. If there is no free place, a
-/// client waits until another one leaves, or an anonymous one has to.
+/// Accepts clients until the returned stream is dropped, using TLS if `handshakes` is set. At the
+/// connection limit, a new client waits until another one disconnects or an anonymous one is
+/// evicted.
 pub(crate) fn accept(
     port: impl Into<Listener>,
     handshakes: Option<Handshakes>,
@@ -99,7 +101,7 @@ async fn accept_all(
         let stream = match port.accept().await {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::debug!(%error, "a client was not accepted");
+                tracing::debug!(%error, "failed to accept a client");
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -107,8 +109,9 @@ async fn accept_all(
         if places.connections.available_permits() == 0 && !has_warned {
             has_warned = true;
             tracing::warn!(
-                "clients have taken half the files that may be open, and more clients have to wait: raise that limit \
-                 (`ulimit -n`), or look who connects so often"
+                "client connections have reached half of the open file limit, so new clients must \
+                 wait; raise the limit (`ulimit -n`), or check which clients open so many \
+                 connections"
             );
         }
         let place = places.anonymous.take_place(&places.connections).await;
@@ -127,7 +130,7 @@ async fn accept_all(
                 () = login.closed() => return,
             };
             if let Ok(Some(stream)) = accepted {
-                // Nobody takes it if the server has stopped meanwhile.
+                // Fails if the server has stopped in the meantime.
                 let _ = clients.send(client(stream)).await;
             }
         });
@@ -135,7 +138,7 @@ async fn accept_all(
 }
 
 impl Places {
-    /// Begins an anonymous connection, once there is a place for one.
+    /// Registers an anonymous connection, waiting for a free slot if necessary.
     async fn connection(&self, stream: &Stream) -> Connection {
         let address = match stream {
             Either::Left(stream) => stream.peer_addr().ok().map(|peer| peer.ip()),
@@ -156,27 +159,27 @@ impl Places {
     }
 }
 
-/// What each request knows of its connection.
+/// Connection information that is attached to every request.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    /// The client, as the queues for long work know it.
+    /// The client's identity for fair queuing.
     pub origin: Origin,
-    /// Knows whether somebody has logged in.
+    /// The authentication state.
     pub login: Arc<Login>,
-    /// The memory that its requests may take.
+    /// The memory budget for incoming messages.
     pub unfinished: Unfinished,
-    /// The memory that its answer may take.
+    /// The memory budget for unread responses.
     pub unread: MemoryBudget,
-    /// The common name of the client's certificate. It stands for a user.
+    /// The common name in the client certificate, which may identify a user.
     pub common_name: Option<Arc<str>>,
-    /// Whether the client speaks TLS.
+    /// Whether the connection uses TLS.
     pub is_tls: bool,
 }
 
 impl Connection {
-    /// Returns the connection of the request with these extensions.
+    /// Returns the connection stored in a request's extensions.
     pub fn of(extensions: &Extensions) -> &Self {
-        extensions.get().expect("each request has one")
+        extensions.get().expect("every request should have a connection")
     }
 }
 
@@ -184,11 +187,11 @@ impl Connection {
 pub(crate) struct Client {
     stream: Bytes,
     names: Names,
-    /// The bytes since the last pause, while the client is anonymous.
+    /// The bytes read since the last pause, counted only while the client is anonymous.
     portion_bytes: usize,
     pause: Option<Pin<Box<Sleep>>>,
     _place: OwnedSemaphorePermit,
-    /// The time by which its first request must be complete.
+    /// The deadline for completing the first request.
     pub(super) deadline: Instant,
     pub connection: Connection,
 }
@@ -215,7 +218,8 @@ impl Client {
         }
     }
 
-    /// Waits for the first bytes, and returns whether the client speaks HTTP/1. gRPC needs HTTP/2, which begins with `PRI`.
+    /// Waits for the first bytes and returns whether the client uses HTTP/1. gRPC requires HTTP/2,
+    /// whose preface starts with `PRI`.
     pub async fn asks_for_pages(&self) -> bool {
         let mut begin = [0; 3];
         match &self.stream {
@@ -223,7 +227,7 @@ impl Client {
                 Ok(count) => count > 0 && !b"PRI".starts_with(&begin[..count]),
                 Err(_) => false,
             },
-            // A socket in the file system can't be peeked at. Its clients wait.
+            // Peeking is not available for a Unix domain socket, so its clients wait.
             Either::Left(Either::Right(_)) => false,
             Either::Right(stream) => stream.get_ref().1.alpn_protocol() != Some(b"h2"),
         }
@@ -308,12 +312,12 @@ mod tests {
             is_made: true,
         };
         let handshakes = Handshakes::new(certificates, vec!["localhost".into()], false);
-        let port = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
-        let address = port.local_addr().expect("it is bound");
-        let _clients = accept(port, Some(handshakes.expect("it can be made")), places(100));
-        let mut silent = TcpStream::connect(address).await.expect("it listens");
+        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");
+        let address = port.local_addr().expect("listener should be bound");
+        let _clients = accept(port, Some(handshakes.expect("certificate should be generated")), places(100));
+        let mut silent = TcpStream::connect(address).await.expect("server should be listening");
         let begun = Instant::now();
-        assert_eq!(silent.read(&mut [0]).await.expect("it is closed"), 0);
+        assert_eq!(silent.read(&mut [0]).await.expect("connection should close cleanly"), 0);
         assert_eq!(begun.elapsed().as_secs(), FIRST_REQUEST_TIMEOUT.as_secs());
         drop(std::fs::remove_dir_all(dir));
     }

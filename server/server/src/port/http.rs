@@ -1,4 +1,4 @@
-//! HTTP/1 and HTTP/2 on the connections of clients, within their bounds.
+//! Serves HTTP/1 and HTTP/2 on client connections, enforcing their limits.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -28,18 +28,21 @@ use super::connections::{Client, Clients, Connection};
 use super::listener::KEEPALIVE;
 use super::unfinished::{Framing, Json};
 
-/// The most calls under way on one connection. Clients keep further ones to themselves until others have ended.
+/// The maximum number of concurrent requests per connection. Clients queue any further requests
+/// themselves.
 const CALLS_MAX: u32 = 10_000;
-/// The window of an HTTP/2 connection. It bounds no memory, since all that comes is read at once. It is large because the library
-/// cuts off a client with more small frames in a burst than fit into half of it, at 256 bytes each.
+/// The HTTP/2 connection window. It does not limit memory, because incoming data is read
+/// immediately. It is large because the HTTP/2 library disconnects a client whose burst of small
+/// frames, at 256 bytes each, exceeds half of the window.
 const WINDOW_BYTES: u32 = 256 << 20;
-/// The most bytes of the headers of a request in HTTP/1.
+/// The maximum size of HTTP/1 request headers.
 const HEADER_BYTES_MAX: usize = 64 << 10;
-/// Time between the notice that a silent connection ends, and its end. A request that is on its way meanwhile is answered.
+/// The grace period between announcing the shutdown of an idle connection and closing it. A request
+/// that is already in flight is still served.
 const NOTICE_TIME: Duration = Duration::from_secs(1);
 
-/// Answers the clients of a port until `stop` is cancelled, and then until their calls have ended. `calls_max` can lower the
-/// number of calls on one connection.
+/// Serves a port's clients until `stop` is canceled, and then waits for in-flight requests.
+/// `calls_max` can lower the limit on concurrent requests per connection.
 pub(crate) async fn serve(
     mut clients: Clients,
     router: Router,
@@ -60,14 +63,15 @@ pub(crate) async fn serve(
     while connections.join_next().await.is_some() {}
 }
 
-/// Answers one client. Its connection is closed if it doesn't complete a first request in time, or has to make way for others.
+/// Serves one client. The connection is closed if the first request does not complete in time, or
+/// if it is evicted.
 pub(crate) async fn serve_client(
     client: Client,
     router: Router,
     calls_max: Option<u32>,
     stop: CancellationToken,
 ) {
-    // The client may have waited for the server's start.
+    // The client may have been waiting for the server to start.
     let deadline = client.deadline.max(Instant::now() + NOTICE_TIME);
     let connection = Arc::new(Served {
         connection: client.connection.clone(),
@@ -100,18 +104,18 @@ fn builder(calls_max: Option<u32>) -> Builder<TokioExecutor> {
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE)
         .max_concurrent_streams(CALLS_MAX.min(calls_max.unwrap_or(CALLS_MAX)))
-        // The deadlines of all calls may pass at once. Without a limit, a client could open and cancel calls faster than they are
-        // dropped here.
+        // All requests may reach their deadlines at once. Without a limit, a client could open and
+        // reset streams faster than they are dropped here.
         .max_pending_accept_reset_streams(CALLS_MAX as usize)
         .initial_connection_window_size(WINDOW_BYTES);
     builder
 }
 
-/// The state that the requests of one connection share.
+/// The state shared by the requests of one connection.
 struct Served {
     connection: Connection,
     router: Router,
-    /// Whether a request has come completely, or was answered.
+    /// Whether any request has been fully received or answered.
     has_asked: AtomicBool,
 }
 
@@ -141,7 +145,7 @@ impl Served {
         };
         self.has_asked.store(true, Ordering::Relaxed);
         let response = match early {
-            // The requests of a stream go on after its answer has begun.
+            // A streaming request continues to send messages after its response has started.
             Some(response) => {
                 let anonymous = anonymous.clone();
                 tokio::spawn(reader.map(|()| drop(anonymous)));
@@ -155,7 +159,7 @@ impl Served {
         })
     }
 
-    /// Returns at `deadline` if the client hasn't asked anything by then. Otherwise it never returns.
+    /// Completes at `deadline` if the client has made no request by then, and never otherwise.
     async fn silent_at(&self, deadline: Instant) {
         sleep_until(deadline).await;
         if self.has_asked.load(Ordering::Relaxed) {
@@ -164,11 +168,12 @@ impl Served {
     }
 }
 
-/// Keeps a call under way until its answer is sent. The HTTP library drops a body before it has sent the last bytes.
+/// Keeps a request counted until its response has been sent. The HTTP library drops a body before
+/// sending its last bytes.
 fn until_sent(body: Body, call: Arc<Call>) -> Body {
     struct Unsent(
         Bytes,
-        #[expect(dead_code, reason = "it is only held")] Arc<Call>,
+        #[expect(dead_code, reason = "held only for its destructor")] Arc<Call>,
     );
     impl AsRef<[u8]> for Unsent {
         fn as_ref(&self) -> &[u8] {
@@ -180,7 +185,7 @@ fn until_sent(body: Body, call: Arc<Call>) -> Body {
     }))
 }
 
-/// Returns whether a request is a call of gRPC. gRPC-Web is another protocol.
+/// Returns whether a request is gRPC. gRPC-Web is a different protocol and does not match.
 pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(header::CONTENT_TYPE);
     let variant = content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc"));
@@ -197,20 +202,21 @@ mod tests {
     use super::*;
     use crate::port::connections::{FIRST_REQUEST_TIMEOUT, accept, places};
 
-    /// The first bytes of an HTTP/2 connection, with settings that change nothing.
+    /// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
     const HTTP_2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-    /// Returns whether a client is cut off within twice its time, after it has sent `bytes` and has heard `heard_bytes` bytes.
+    /// Sends `bytes`, reads `heard_bytes` bytes, and returns whether the server then disconnects
+    /// within twice the first-request timeout.
     async fn is_cut_off(bytes: &[u8], heard_bytes: usize) -> bool {
-        let port = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
-        let address = port.local_addr().expect("it is bound");
-        let mut theirs = TcpStream::connect(address).await.expect("it listens");
-        theirs.write_all(bytes).await.expect("it is sent");
+        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");
+        let address = port.local_addr().expect("listener should be bound");
+        let mut theirs = TcpStream::connect(address).await.expect("server should be listening");
+        theirs.write_all(bytes).await.expect("write should succeed");
         let client = accept(port, None, places(100)).next().await;
-        let client = client.expect("somebody came");
+        let client = client.expect("client should be accepted");
         let served = tokio::spawn(serve_client(client, Router::new(), None, <_>::default()));
         let heard = theirs.read_exact(&mut vec![0; heard_bytes]).await;
-        heard.expect("it is answered");
+        heard.expect("server should respond");
         pause();
         timeout(2 * FIRST_REQUEST_TIMEOUT, served).await.is_ok()
     }

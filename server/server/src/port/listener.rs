@@ -1,4 +1,4 @@
-//! The ports on which the server listens: TCP, or a socket in the file system.
+//! TCP and Unix domain socket listeners.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -15,26 +15,27 @@ use tonic::transport::server::TcpIncoming;
 
 use crate::config::Address;
 
-/// Clients that may wait until they are accepted; the system may allow fewer. After a restart, all come at once, and one that
-/// finds no room tries again only after a second.
+/// The listen backlog, which the system may cap. All clients reconnect at once after a restart, and
+/// one that finds the backlog full retries only after a second.
 const WAITING_MAX: u32 = 4096;
-/// Time without traffic after which a client is asked whether it is still there.
+/// The idle time before a keepalive probe is sent.
 pub(crate) const KEEPALIVE: Duration = Duration::from_secs(60);
 
-/// The bytes of a client as they come.
+/// A client's raw byte stream.
 pub(crate) type Stream = Either<TcpStream, UnixStream>;
 
-/// A port that clients can reach.
+/// A listener for client connections.
 pub(crate) enum Listener {
     Tcp(TcpIncoming),
     Unix(Socket),
 }
 
 impl Listener {
-    /// Begins to listen.
+    /// Binds to `address`.
     ///
     /// # Errors
-    /// If the port or the socket is in use, or the system refuses. Then nothing has changed.
+    ///
+    /// Returns an error, without side effects, if the address is in use or cannot be bound.
     pub async fn new(address: &Address) -> io::Result<Self> {
         match address {
             Address::Tcp(address) => Ok(listen(*address)?.into()),
@@ -46,7 +47,7 @@ impl Listener {
     pub async fn accept(&mut self) -> io::Result<Stream> {
         match self {
             Self::Tcp(port) => {
-                let next = port.next().await.expect("a port has no end");
+                let next = port.next().await.expect("listener stream should never end");
                 Ok(Either::Left(next?))
             }
             Self::Unix(socket) => Ok(Either::Right(socket.listener.accept().await?.0)),
@@ -64,7 +65,8 @@ impl From<TcpListener> for Listener {
 /// Listens on a TCP port.
 ///
 /// # Errors
-/// If it is in use, or the system refuses.
+///
+/// Returns an error if the address is in use or cannot be bound.
 pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -75,7 +77,7 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(WAITING_MAX)
 }
 
-/// A socket in the file system. Its file is removed when this value is dropped.
+/// A Unix domain socket. Its file is removed on drop.
 pub(crate) struct Socket {
     path: PathBuf,
     listener: UnixListener,
@@ -85,19 +87,19 @@ impl Socket {
     async fn new(path: &Path) -> io::Result<Self> {
         match fs::symlink_metadata(path) {
             Ok(file) if !file.file_type().is_socket() => {
-                let text = "a file that is no socket is there";
+                let text = "the path exists and is not a socket";
                 return Err(io::Error::new(ErrorKind::AlreadyExists, text));
             }
             Ok(_) => match UnixStream::connect(path).await {
-                // A server that was killed has left it.
+                // The socket is stale, left by a server that was killed.
                 Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                     fs::remove_file(path)?;
                 }
-                // One whose queue is full says that it would block.
+                // A live socket with a full backlog returns `WouldBlock`.
                 Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
                 _ => return Err(Errno::ADDRINUSE.into()),
             },
-            // If it is more than missing, the system says so now.
+            // Any error other than a missing file is reported by `bind` below.
             Err(_) => {}
         }
         Ok(Self {
@@ -109,7 +111,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        // If this fails, the next start replaces it.
+        // If this fails, the next start replaces the file.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -121,24 +123,24 @@ mod tests {
     #[tokio::test]
     async fn only_a_socket_that_nobody_uses_is_replaced() {
         let dir = std::env::temp_dir().join(format!("little-raft-socket-{}", std::process::id()));
-        fs::create_dir_all(&dir).expect("the temporary folder is writable");
+        fs::create_dir_all(&dir).expect("temp dir should be writable");
         let (socket, file) = (dir.join("socket"), dir.join("file"));
-        fs::write(&file, "text").expect("it is writable");
+        fs::write(&file, "text").expect("temp dir should be writable");
         let refused = async |path: &Path| match Socket::new(path).await {
             Ok(_) => panic!("{} was replaced", path.display()),
             Err(error) => error.to_string(),
         };
-        assert_eq!(refused(&file).await, "a file that is no socket is there");
+        assert_eq!(refused(&file).await, "the path exists and is not a socket");
         assert_eq!(fs::read(&file).ok(), Some(b"text".into()));
 
-        let killed = UnixListener::bind(&socket).expect("there is none");
+        let killed = UnixListener::bind(&socket).expect("socket path should be free");
         let in_use = refused(&socket).await;
         assert!(in_use.contains("already in use"), "{in_use}");
         drop(killed);
-        assert!(socket.exists(), "only its server was ended");
-        let ours = Socket::new(&socket).await.expect("nobody uses it");
+        assert!(socket.exists(), "socket file should outlive its listener");
+        let ours = Socket::new(&socket).await.expect("stale socket should be replaced");
         drop(ours);
-        assert!(!socket.exists(), "it was removed in order");
+        assert!(!socket.exists(), "socket file should be removed on drop");
         drop(fs::remove_dir_all(dir));
     }
 }

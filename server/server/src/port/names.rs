@@ -1,9 +1,10 @@
-//! The name by which a client calls the server, in HTTP/2.
+//! Sanitizes the `:authority` header of HTTP/2 requests.
 //!
-//! Some clients of etcd give a whole endpoint as the name: `http://127.0.0.1:2379` (etcdctl 3.4, in commands that ask each endpoint),
-//! or `#initially=[127.0.0.1:2379]` (all of version 3.5.0). etcd takes any name, but the HTTP/2 library refuses requests with one
-//! that has such characters. Nobody here needs the name. So a name that the library would refuse is overwritten before the library
-//! sees it. All other bytes stay as they are, and none is added or removed.
+//! Some etcd clients send a whole endpoint as the authority: `http://127.0.0.1:2379` (etcdctl 3.4,
+//! in commands that query each endpoint) or `#initially=[127.0.0.1:2379]` (all clients of version
+//! 3.5.0). etcd accepts any value, but the HTTP/2 library rejects these. gRPC requests do not need
+//! the authority, so an invalid one is overwritten in place before the library sees it. All other
+//! bytes are unchanged, and none are added or removed.
 
 mod hpack;
 #[cfg(test)]
@@ -17,25 +18,26 @@ use std::task::{Context, Poll, ready};
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, ReadBuf};
 
-/// The first bytes of each HTTP/2 connection.
+/// The HTTP/2 connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEADER_BYTES: usize = 9;
-/// The kind of frame that a request begins with.
+/// The type of the frame that starts a request.
 const HEADERS: u8 = 1;
-/// The flags of such a frame for padding and a priority, which would come before its fields. These clients send neither.
+/// The flags for padding and priority data, which would precede the header fields. The affected
+/// clients send neither.
 const PADDED_OR_PRIORITY: u8 = 0x08 | 0x20;
-/// The library refuses connections with longer frames.
+/// The HTTP/2 library closes connections with larger frames.
 const FRAME_BYTES_MAX: usize = 16_384;
 
-/// Reads one connection, and overwrites the names that the library would refuse.
+/// A read filter that overwrites invalid authorities on one connection.
 pub(crate) struct Names {
-    /// The part of the preface that has not come yet.
+    /// The part of the preface that has not been received yet.
     preface: &'static [u8],
-    /// The bytes until the next frame begins.
+    /// The number of bytes before the next frame.
     until_frame: usize,
-    /// The beginning of a frame that has not come as a whole.
+    /// The start of a partially received frame.
     incomplete: BytesMut,
-    /// Bytes that are handed on before more is read.
+    /// Filtered bytes to return before reading more.
     ready: BytesMut,
 }
 
@@ -49,8 +51,8 @@ impl Names {
         }
     }
 
-    /// Reads from `stream` as its own `poll_read` does. The frame that a request begins with is handed on once it has come as a whole:
-    /// the library can't use a part of it either.
+    /// Reads from `stream` like its own `poll_read`. A HEADERS frame is held back until it is
+    /// complete, as the HTTP/2 library cannot use a partial one anyway.
     pub(crate) fn poll_read(
         &mut self,
         mut stream: Pin<&mut impl AsyncRead>,
@@ -85,8 +87,8 @@ impl Names {
         Poll::Ready(Ok(()))
     }
 
-    /// Overwrites refused names in the next bytes of the connection. Returns how many bytes are complete. The others are the beginning
-    /// of a frame, and come again with the rest of it.
+    /// Overwrites invalid authorities in `bytes` and returns the number of bytes processed. The
+    /// remainder is an incomplete frame, which must be passed again together with the rest of it.
     fn overwrite(&mut self, bytes: &mut [u8]) -> usize {
         self.compare_preface(bytes);
         let mut at = 0;
@@ -110,7 +112,8 @@ impl Names {
         }
     }
 
-    /// A connection that begins otherwise is HTTP/1, which has no frames.
+    /// Disables the filter if the preface does not match, which means that the connection uses
+    /// HTTP/1.
     fn compare_preface(&mut self, bytes: &[u8]) {
         let length = self.preface.len().min(bytes.len());
         let (expected, rest) = self.preface.split_at(length);

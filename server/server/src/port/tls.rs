@@ -21,39 +21,39 @@ use super::listener::Stream;
 use crate::config::{self, Certificates};
 use crate::data_dir;
 
-/// The error of certificates that can't be used.
+/// An error from loading or generating TLS certificates.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A file can't be used.
+    /// A file is unreadable or invalid.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The certificate can't be used, or is not that of the key.
-    #[error("can't use the certificate in {} with its key: {reason}", path.display())]
+    /// The certificate is invalid or does not match the key.
+    #[error("cannot use the certificate in {} with its key: {reason}", path.display())]
     Own {
         /// The file with the certificate.
         path: PathBuf,
         /// The reason.
         reason: Error,
     },
-    /// The certificates that sign others can't be used, or the list of revoked ones.
-    #[error("can't use the CA certificates in {}, or the CRL beside them: {reason}", path.display())]
+    /// The CA certificates or the revocation list are invalid.
+    #[error("cannot use the CA certificates in {} or the CRL: {reason}", path.display())]
     Trusted {
         /// The file.
         path: PathBuf,
         /// The reason.
         reason: VerifierBuilderError,
     },
-    /// No certificate can be made.
-    #[error("can't make a certificate for {}: {reason}", names.join(", "))]
+    /// A self-signed certificate cannot be generated.
+    #[error("cannot generate a certificate for {}: {reason}", names.join(", "))]
     Make {
-        /// The names that it is for.
+        /// The host names of the certificate.
         names: Vec<String>,
         /// The reason.
         reason: rcgen::Error,
     },
-    /// The new certificate can't be kept.
-    #[error("can't write {}: {reason}; {}", path.display(), data_dir::remedy(reason))]
+    /// The generated certificate cannot be saved.
+    #[error("cannot write {}: {reason}; {}", path.display(), data_dir::remedy(reason))]
     Keep {
         /// The file.
         path: PathBuf,
@@ -62,15 +62,16 @@ pub enum TlsError {
     },
 }
 
-/// Does the handshakes of a port. As in etcd, the files are read at each one, so new certificates need no restart.
+/// Performs the TLS handshakes of a port. As in etcd, the files are reloaded for every handshake,
+/// so certificates can be rotated without a restart.
 pub(crate) struct Handshakes {
     certificates: Certificates,
-    /// Whether clients can do without.
+    /// Whether plaintext connections are also accepted.
     are_optional: bool,
     warnings: Warnings,
 }
 
-/// Bounds the warnings about clients, since everybody can cause them.
+/// Rate-limits handshake warnings, because any client can trigger them.
 #[derive(Default)]
 struct Warnings(Mutex<Option<(Instant, u32)>>);
 
@@ -78,7 +79,7 @@ impl Warnings {
     const PERIOD: Duration = Duration::from_secs(60);
     const COUNT_MAX: u32 = 60;
 
-    /// Counts a warning, and returns whether it may be logged.
+    /// Counts a warning and returns whether it should be logged.
     fn count(&self) -> bool {
         let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         period.take_if(|(begun, _)| begun.elapsed() >= Self::PERIOD);
@@ -89,7 +90,8 @@ impl Warnings {
 }
 
 impl Handshakes {
-    /// Makes the certificate if that is wanted, for the hosts `names`. Fails if the certificates can't be used.
+    /// Validates the certificates, first generating a self-signed one for the hosts `names` if
+    /// configured.
     pub(crate) fn new(
         certificates: Certificates,
         names: Vec<String>,
@@ -106,7 +108,8 @@ impl Handshakes {
         })
     }
 
-    /// Does the handshake with a client, if it wants one or has to. Returns `None` if that failed, and logs why.
+    /// Performs the handshake if TLS is required or the client starts one. On failure, logs the
+    /// reason and returns `None`.
     pub(crate) async fn accept(&self, stream: Stream) -> Option<Bytes> {
         if self.are_optional && !begins_with_tls(&stream).await.ok()? {
             return Some(Either::Left(stream));
@@ -118,25 +121,25 @@ impl Handshakes {
         let config = match server_config(&self.certificates) {
             Ok(config) => Arc::new(config),
             Err(error) => {
-                tracing::error!("no client is accepted: {error}");
+                tracing::error!("cannot accept TLS clients: {error}");
                 return None;
             }
         };
         match TlsAcceptor::from(config).accept(stream).await {
             Ok(stream) => Some(Either::Right(Box::new(stream))),
-            // Somebody has only checked that the port is open.
+            // The client only probed whether the port is open.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
             Err(_) if !self.warnings.count() => None,
             Err(error) => {
                 let advice = advice(&error);
-                tracing::warn!("the client at {client} is not accepted: {error}{advice}");
+                tracing::warn!("rejected client at {client}: {error}{advice}");
                 None
             }
         }
     }
 }
 
-/// Waits for the first byte of a client, and returns whether it begins a TLS handshake.
+/// Peeks at the client's first byte and returns whether it starts a TLS handshake.
 async fn begins_with_tls(stream: &Stream) -> io::Result<bool> {
     const HANDSHAKE: u8 = 22;
     let mut first = [0];
@@ -155,7 +158,7 @@ async fn begins_with_tls(stream: &Stream) -> io::Result<bool> {
     Ok(count? > 0 && first == [HANDSHAKE])
 }
 
-/// Returns the common name in the certificate of a client, if it had to have one.
+/// Returns the common name in the client's certificate, if one was required.
 pub(crate) fn common_name(stream: &TlsStream<Stream>) -> Option<Arc<str>> {
     let (_, session) = stream.get_ref();
     let own = session.peer_certificates()?.first()?;
@@ -165,7 +168,7 @@ pub(crate) fn common_name(stream: &TlsStream<Stream>) -> Option<Arc<str>> {
 fn server_config(files: &Certificates) -> Result<ServerConfig, TlsError> {
     let builder = ServerConfig::builder_with_provider(provider_with(&files.cipher_suites).into());
     let builder = builder.with_safe_default_protocol_versions();
-    let builder = builder.expect("the settings have a cipher suite");
+    let builder = builder.expect("at least one cipher suite should be enabled");
     let builder = match &files.trusted {
         None => builder.with_no_client_auth(),
         Some(path) => {
@@ -191,7 +194,7 @@ fn server_config(files: &Certificates) -> Result<ServerConfig, TlsError> {
     Ok(config)
 }
 
-/// Makes a certificate that has signed itself.
+/// Generates a self-signed certificate.
 fn make(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
     let made = rcgen::generate_simple_self_signed(names.clone());
     let made = made.map_err(|reason| TlsError::Make { names, reason })?;
@@ -200,32 +203,35 @@ fn make(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
         let path = path.into();
         written.map_err(|reason| TlsError::Keep { path, reason })
     };
-    // The next start takes the key to be there if the certificate is.
+    // Write the key first, because the next start assumes that it exists if the certificate does.
     write(&files.key, made.signing_key.serialize_pem())?;
     write(&files.own, made.cert.pem())
 }
 
-/// Returns what to do about a client that was not accepted, as far as that is known.
+/// Returns a hint for a failed handshake, or an empty string.
 fn advice(error: &io::Error) -> &'static str {
     let error = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match error {
         Some(Error::NoCertificatesPresented) => {
-            "; give it a certificate signed by --trusted-ca-file (in etcdctl with --cert and --key)"
+            "; the client needs a certificate signed by --trusted-ca-file (etcdctl: --cert and \
+             --key)"
         }
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "; give it a certificate signed by --trusted-ca-file, or add its CA to that file"
+            "; the client needs a certificate signed by --trusted-ca-file, or its CA must be \
+             added to that file"
         }
         Some(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => {
-            "; give it a certificate for a name in --client-cert-allowed-hostname"
+            "; the client needs a certificate for a name in --client-cert-allowed-hostname"
         }
         Some(Error::PeerIncompatible(_)) => {
-            "; it needs a version and a cipher suite that --tls-min-version, --tls-max-version and --cipher-suites allow"
+            "; the client must support a version and cipher suite allowed by --tls-min-version, \
+             --tls-max-version and --cipher-suites"
         }
-        Some(Error::InvalidCertificate(_)) => "; give it another certificate",
-        Some(Error::InvalidMessage(_)) => "; it must speak TLS: give it a URL with https://",
+        Some(Error::InvalidCertificate(_)) => "; the client needs a different certificate",
+        Some(Error::InvalidMessage(_)) => "; the client must use TLS (an https:// URL)",
         Some(Error::AlertReceived(_)) => {
-            "; it doesn't accept the server's certificate: give it the CA's (in etcdctl with --cacert), and the host name \
-             that the certificate is for"
+            "; the client rejected the server's certificate; configure it with the CA certificate \
+             (etcdctl: --cacert) and a host name that the certificate is valid for"
         }
         _ => "",
     }

@@ -1,8 +1,9 @@
-//! The memory of messages that a call hasn't taken yet, mostly because they are unfinished. It is bounded for each connection, and for
-//! all together.
+//! Buffers incoming messages until their handlers consume them, with memory limits per connection
+//! and in total. Most buffered data belongs to incomplete messages.
 //!
-//! The bytes of a request are taken from the HTTP library as soon as they come, and handed on message by message. So nothing piles
-//! up where it isn't counted. The library would also cut off a client whose small messages pile up there.
+//! Request bytes are drained from the HTTP library as soon as they arrive and are passed on one
+//! message at a time, so that no data accumulates without being accounted for. The HTTP library
+//! would also disconnect a client whose small messages accumulate in its buffers.
 
 mod framing;
 #[cfg(test)]
@@ -29,18 +30,19 @@ pub(crate) use framing::{Framing, GRPC_HEADER_BYTES, Json};
 use super::anonymous::Login;
 use crate::status::too_many_requests;
 
-/// The most bytes that wait on one connection. A call that brings more is refused.
+/// The maximum number of bytes buffered per connection. A request that exceeds it is rejected.
 const CONNECTION_BYTES_MAX: usize = 128 << 20;
-/// The most bytes that wait on all connections. If more come, the calls whose bytes have waited longest are refused.
+/// The maximum number of bytes buffered across all connections. Beyond it, the requests with the
+/// oldest buffered data are rejected.
 const ALL_BYTES_MAX: usize = 512 << 20;
-/// The largest message on an anonymous connection.
+/// The maximum message size on an unauthenticated connection.
 const ANONYMOUS_MESSAGE_BYTES_MAX: usize = 16 << 10;
-/// The most bytes that wait for one call on an anonymous connection.
+/// The maximum number of bytes buffered per request on an unauthenticated connection.
 const ANONYMOUS_CALL_BYTES_MAX: usize = 64 << 10;
-/// Time without bytes after which the rest of a body is given up, once its call takes no more.
+/// The idle timeout for draining a body after its handler has stopped reading.
 const REST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The memory for the messages of one connection.
+/// The request memory budget of one connection.
 #[derive(Clone)]
 pub(crate) struct Unfinished {
     connection_bytes: Arc<AtomicUsize>,
@@ -51,27 +53,27 @@ pub(crate) struct Unfinished {
 #[derive(Default)]
 struct All {
     bytes: usize,
-    /// The calls for which bytes wait. The first one's have waited longest.
+    /// The requests with buffered data, oldest first.
     calls: BTreeMap<u64, Weak<Call>>,
     last_number: u64,
 }
 
-/// The bytes between a client and one of its calls.
+/// The buffer between a request's body and its handler.
 #[derive(Default)]
 struct Call {
     buffer: Mutex<Buffer>,
-    /// Wakes the call when the buffer has changed.
+    /// Wakes the handler when the buffer changes.
     changed: Notify,
-    /// Tells the reader of the body that the call takes no more.
+    /// Notifies the body reader that the handler has stopped reading.
     ended: Notify,
 }
 
 #[derive(Default)]
 struct Buffer {
     bytes: BytesMut,
-    /// Counts `bytes`, if there are any.
+    /// Accounts for `bytes` while the buffer is not empty.
     permit: Option<Permit>,
-    /// Says how the body has ended, once it has.
+    /// The outcome of the body, once it has ended.
     end: Option<Result<(), Status>>,
 }
 
@@ -80,7 +82,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Unfinished {
-    /// Creates the memory of the first connection, for messages of up to `message_bytes_max` bytes.
+    /// Creates the budget of the first connection, for messages of up to `message_bytes_max` bytes.
     pub fn new(message_bytes_max: usize) -> Self {
         Self {
             connection_bytes: Arc::default(),
@@ -89,7 +91,7 @@ impl Unfinished {
         }
     }
 
-    /// Creates the memory of another connection.
+    /// Creates the budget of another connection, which shares the global limit.
     pub fn next(&self) -> Self {
         Self {
             connection_bytes: Arc::default(),
@@ -97,7 +99,8 @@ impl Unfinished {
         }
     }
 
-    /// Returns a body whose frames are the messages of `body`, and the reader that feeds it. The reader must run beside the call.
+    /// Returns a body that yields one frame per message of `body`, and the future that feeds it.
+    /// The future must run concurrently with the handler.
     pub fn split(
         &self,
         body: Body,
@@ -123,13 +126,15 @@ impl Unfinished {
                 end = memory.read(&mut body, &call, &login) => call.end(end),
                 () = call.ended.notified() => {}
             }
-            // The rest is read, too. The HTTP library takes frames for a dropped body as errors, and ends a connection after many.
+            // Drain the rest of the body. The HTTP library treats frames for a dropped body as
+            // errors and closes the connection after too many.
             while let Ok(Some(Ok(_))) = timeout(REST_TIMEOUT, body.next()).await {}
         };
         (Body::from_stream(messages), reader)
     }
 
-    /// Takes all bytes that have come, without a pause. Otherwise it could fall behind the connection on a busy machine.
+    /// Reads all available bytes without yielding, so as not to fall behind the connection on a
+    /// busy host.
     async fn read(
         &self,
         body: &mut Fuse<BodyDataStream>,
@@ -141,7 +146,7 @@ impl Unfinished {
             let waiting_bytes = self.append(call, &bytes)?;
             self.refuse_oldest_calls();
             if waiting_bytes > ANONYMOUS_CALL_BYTES_MAX && login.is_anonymous() {
-                // The first call of a connection may not have shown its token yet.
+                // The token in the connection's first request may not have been checked yet.
                 yield_now().await;
                 if login.is_anonymous() {
                     return Err(too_many_requests());
@@ -151,7 +156,7 @@ impl Unfinished {
         Ok(())
     }
 
-    /// Adds bytes to the buffer of a call, and returns how many it has then.
+    /// Appends bytes to a request's buffer and returns the new length.
     fn append(&self, call: &Arc<Call>, bytes: &[u8]) -> Result<usize, Status> {
         let Buffer {
             bytes: waiting,
@@ -169,7 +174,8 @@ impl Unfinished {
         Ok(waiting.len())
     }
 
-    /// Keeps the bound for all connections. An honest message is finished long before it is the oldest one.
+    /// Enforces the global limit. A well-behaved client completes its message long before it
+    /// becomes the oldest.
     fn refuse_oldest_calls(&self) {
         loop {
             let mut all = lock(&self.all);
@@ -177,7 +183,7 @@ impl Unfinished {
             let Some((_, oldest)) = is_full.then(|| all.calls.pop_first()).flatten() else {
                 return;
             };
-            // A buffer is always locked before `all`.
+            // Lock order: a buffer is always locked before `all`.
             drop(all);
             if let Some(oldest) = oldest.upgrade() {
                 oldest.end(Err(too_many_requests()));
@@ -187,7 +193,7 @@ impl Unfinished {
 }
 
 impl Call {
-    /// Ends the body. An error also drops the bytes that wait.
+    /// Ends the body. An error also discards the buffered bytes.
     fn end(&self, end: Result<(), Status>) {
         let mut buffer = lock(&self.buffer);
         if end.is_err() {
@@ -198,7 +204,7 @@ impl Call {
     }
 }
 
-/// The side of the call.
+/// The handler's side of the buffer.
 struct Messages {
     call: Arc<Call>,
     framing: Framing,
@@ -207,7 +213,8 @@ struct Messages {
 }
 
 impl Messages {
-    /// Returns the next message as soon as it is complete. The last one may be cut off: its decoder says so.
+    /// Returns the next message as soon as it is complete. The last one may be truncated, which its
+    /// decoder reports.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         consume_budget().await;
         loop {
@@ -240,17 +247,17 @@ impl Buffer {
     fn take(&mut self, length: usize) -> Bytes {
         if length == self.bytes.len() {
             self.permit = None;
-            // The allocation goes with the message.
+            // Move the allocation into the message.
             return take(&mut self.bytes).freeze();
         }
         let message = self.bytes.split_to(length).freeze();
-        let permit = self.permit.as_mut().expect("bytes wait");
+        let permit = self.permit.as_mut().expect("non-empty buffer should have a permit");
         permit.resize(self.bytes.len());
         message
     }
 }
 
-/// Counts the bytes of one buffer until it is dropped.
+/// Accounts for the bytes of one buffer until dropped.
 struct Permit {
     memory: Unfinished,
     number: u64,

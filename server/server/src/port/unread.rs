@@ -1,5 +1,6 @@
-//! The memory of answers that clients haven't read yet. It is bounded for each connection, and for all together: whoever
-//! asks for much and reads nothing must neither fill the memory nor keep others from reading.
+//! Limits the memory of responses that clients have not read yet, per connection and in total. A
+//! client that requests a lot of data and never reads it must not exhaust memory or block other
+//! clients.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -20,43 +21,44 @@ use tonic::Status;
 
 use crate::status::too_many_requests;
 
-/// The KiB that unread answers may take on one connection.
+/// The limit for unread responses per connection, in KiB.
 const CONNECTION_KIB: usize = 128 << 10;
-/// The KiB that they may take on all connections together.
+/// The limit for unread responses across all connections, in KiB.
 const ALL_KIB: usize = 1 << 20;
-/// The KiB that a larger answer counts for. So there is room for others on its connection.
+/// The maximum charge for one response in KiB, which leaves room for others on the same connection.
 const LARGEST_KIB: usize = 96 << 10;
-/// The KiB that the answer takes for a single key before its size is known.
+/// The KiB reserved for a single key before its size is known.
 const ONE_KEY_KIB: u32 = 256;
-/// A larger answer for single keys also counts in the budget of all connections.
+/// Single-key responses above this size also count against the global budget.
 pub const SMALL_BYTES_MAX: u64 = 64 << 10;
-/// Time that a request waits for the clients of other connections.
+/// How long a request waits for memory held by other connections.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
-/// If others wait for memory, a client loses its answer after reading nothing for this time. It is long enough for one whose
-/// machine, or ours, has much to do.
+/// If other requests are waiting for memory, a response is evicted after its client has read
+/// nothing for this long. The timeout allows for a heavily loaded client or server.
 const STALLED: Duration = Duration::from_secs(10);
-/// Time between two searches for such clients.
+/// The interval between scans for stalled responses.
 const STALLED_INTERVAL: Duration = Duration::from_millis(200);
-/// An answer is handed over in pieces of this size. HTTP/2 asks for the next piece when the client has read enough.
+/// Responses are passed to the connection in chunks of this size. HTTP/2 flow control polls the
+/// next chunk once the client has read enough.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The memory for unread answers on one connection.
+/// The response memory budget of one connection.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget {
     connection: Arc<Semaphore>,
     all: Arc<Shared>,
 }
 
-/// The memory that all connections share.
+/// The budget shared by all connections.
 #[derive(Debug)]
 struct Shared {
     free: Arc<Semaphore>,
-    /// The answers that take some of it, oldest first.
+    /// The responses that hold part of the budget, oldest first.
     answers: Mutex<BTreeMap<u64, Arc<Slot>>>,
     next: AtomicU64,
 }
 
-/// The place of an answer. It is empty once the answer was given up.
+/// A slot for a response. It is empty after eviction.
 type Slot = Mutex<Option<Answer>>;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -76,7 +78,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Creates the budget of another connection.
+    /// Creates the budget of another connection, which shares the global limit.
     pub fn next(&self) -> Self {
         Self {
             connection: Arc::new(Semaphore::new(CONNECTION_KIB)),
@@ -84,8 +86,8 @@ impl MemoryBudget {
         }
     }
 
-    /// Takes memory for a small answer to a request for single keys. Waits until the client has read enough of earlier answers,
-    /// but never for other clients.
+    /// Reserves memory for a small response to a single-key request. May wait for this client to
+    /// read earlier responses, but never waits for other clients.
     pub async fn take_for_keys(&self, kib: u32) -> MemoryPermit {
         let connection = match kib {
             0 => None,
@@ -97,10 +99,11 @@ impl MemoryBudget {
         }
     }
 
-    /// Takes memory for an answer that is read already, and so must not wait.
+    /// Reserves memory for a response that is already in memory and therefore must not wait.
     ///
     /// # Errors
-    /// If the answer is large, and the memory is used up.
+    ///
+    /// Returns an error if the response is large and the budget is exhausted.
     pub fn take_at_once(&self, bytes: usize) -> Result<MemoryPermit, Status> {
         match bytes as u64 {
             ..=SMALL_BYTES_MAX => Ok(MemoryPermit::default()),
@@ -108,7 +111,8 @@ impl MemoryBudget {
         }
     }
 
-    /// Takes memory for an answer of so many bytes, unless it would have to wait.
+    /// Reserves memory for a response of `bytes` bytes, or returns `None` if that would require
+    /// waiting.
     pub fn try_take(&self, bytes: u64) -> Option<MemoryPermit> {
         let kib = kib(bytes) as u32;
         let connection = Arc::clone(&self.connection).try_acquire_many_owned(kib);
@@ -120,10 +124,12 @@ impl MemoryBudget {
         })
     }
 
-    /// Does the same, but waits until clients have read enough.
+    /// Reserves memory for a response of `bytes` bytes, waiting for clients to read earlier
+    /// responses if necessary.
     ///
     /// # Errors
-    /// If clients of other connections need too long for that.
+    ///
+    /// Returns an error if other connections do not release enough memory in time.
     pub async fn take(&self, bytes: u64) -> Result<MemoryPermit, Status> {
         let connection = take(&self.connection, kib(bytes)).await;
         let shared = timeout(OTHERS_TIMEOUT, self.all.take(kib(bytes))).await;
@@ -137,7 +143,7 @@ impl MemoryBudget {
 }
 
 impl Shared {
-    /// Waits until enough memory is free. Meanwhile, clients that don't read lose their answers.
+    /// Waits until enough memory is free, evicting stalled responses in the meantime.
     async fn take(&self, kib: usize) -> OwnedSemaphorePermit {
         let mut permit = std::pin::pin!(take(&self.free, kib));
         let mut searches = interval(STALLED_INTERVAL);
@@ -149,7 +155,7 @@ impl Shared {
         }
     }
 
-    /// Gives up the oldest answers that nobody reads, until `kib` KiB are free.
+    /// Evicts the oldest stalled responses until `kib` KiB have been freed.
     fn give_up_stalled(&self, kib: usize) {
         let (answers, mut freed) = (lock(&self.answers), 0);
         for slot in answers.values() {
@@ -170,21 +176,21 @@ fn kib(bytes: u64) -> usize {
 
 async fn take(budget: &Arc<Semaphore>, kib: usize) -> OwnedSemaphorePermit {
     let permit = Arc::clone(budget).acquire_many_owned(kib as u32);
-    permit.await.expect("nobody closes it")
+    permit.await.expect("semaphore should never be closed")
 }
 
-/// Returns the KiB to take for a single key, if the answer has it.
+/// Returns the KiB to reserve for a single key, or 0 if the response does not include it.
 pub fn key_kib(has_key: bool) -> u32 {
     if has_key { ONE_KEY_KIB } else { 0 }
 }
 
-/// Returns the KiB to take for the keys of a range, if the answer has them. Returns `None` for more than a single key: the store
-/// knows their size.
+/// Returns the KiB to reserve for the keys of a range. Returns `None` if the response may include
+/// several keys, because only the store can determine their size.
 pub fn range_kib(has_keys: bool, range_end: &[u8]) -> Option<u32> {
     (!has_keys || range_end.is_empty()).then(|| key_kib(has_keys))
 }
 
-/// Does the same for the answer to a transaction.
+/// Like `range_kib`, but for the response to a transaction.
 pub fn txn_kib(request: &TxnRequest) -> Option<u32> {
     let ops = request.success.iter().chain(&request.failure);
     let kib = ops.map(|op| match &op.request {
@@ -198,7 +204,7 @@ pub fn txn_kib(request: &TxnRequest) -> Option<u32> {
     Some(sum.min(LARGEST_KIB as u32))
 }
 
-/// The memory that an answer takes until it is sent or dropped.
+/// A memory reservation that a response holds until it is sent or dropped.
 #[derive(Debug, Default)]
 pub struct MemoryPermit {
     connection: Option<OwnedSemaphorePermit>,
@@ -207,7 +213,8 @@ pub struct MemoryPermit {
 }
 
 impl MemoryPermit {
-    /// Keeps all of this memory after a small piece of a stream, since the next piece may be large.
+    /// Keeps the full reservation after a small chunk of a stream, because the next chunk may be
+    /// large.
     pub fn for_stream(self) -> Self {
         Self {
             is_for_stream: true,
@@ -215,7 +222,7 @@ impl MemoryPermit {
         }
     }
 
-    /// Adds this permit to the answer, for [`hold`].
+    /// Attaches this permit to the response, for [`hold`].
     pub fn until_read<T>(self, answer: T) -> tonic::Response<T> {
         let mut response = tonic::Response::new(answer);
         if self.connection.is_some() {
@@ -229,12 +236,13 @@ impl MemoryPermit {
         connection.map_or(0, OwnedSemaphorePermit::num_permits)
     }
 
-    /// Returns whether this permit covers an answer of so many bytes.
+    /// Returns whether this permit covers a response of `bytes` bytes.
     pub fn suffices(&self, bytes: u64) -> bool {
         self.kib() >= kib(bytes)
     }
 
-    /// Takes as much as the answer needs, if there is as much: the answer exists already.
+    /// Resizes the permit to the actual response size. It grows only as far as the budget allows
+    /// and never waits, because the response is already allocated.
     fn resize(&mut self, bytes: usize) {
         let least = if self.is_for_stream { self.kib() } else { 0 };
         let kib = kib(bytes as u64).max(least);
@@ -251,7 +259,7 @@ impl MemoryPermit {
     }
 }
 
-/// Keeps the permit of an answer until its body is sent or dropped.
+/// Holds a response's permit until its body is sent or dropped.
 pub fn hold(mut response: Response) -> Response {
     let permit = response.extensions_mut().remove::<Arc<MemoryPermit>>();
     match permit.and_then(Arc::into_inner) {
@@ -260,14 +268,15 @@ pub fn hold(mut response: Response) -> Response {
     }
 }
 
-/// An answer that its client hasn't read to the end.
+/// A response that the client has not finished reading.
 #[derive(Debug)]
 struct Answer {
     body: Body,
-    /// The part that is encoded and not yet handed over.
+    /// Data that is encoded but not yet passed to the connection.
     rest: Bytes,
     permit: MemoryPermit,
-    /// Since when it has waited for the client, unless the client waits for it.
+    /// When the response started waiting for the client. `None` while the client is waiting for the
+    /// server.
     idle_since: Option<Instant>,
 }
 
@@ -286,7 +295,7 @@ impl Answer {
                 return Poll::Ready(None);
             };
             match frame.into_data() {
-                // An answer is one message, or a piece of a stream, and tonic encodes it at once.
+                // tonic encodes a whole message, or a whole stream chunk, at once.
                 Ok(data) => {
                     self.permit.resize(data.len());
                     self.rest = data;
@@ -294,17 +303,18 @@ impl Answer {
                 Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
             }
         }
-        // HTTP/2 keeps a piece until the client reads it. A slice would keep the whole answer in memory, also after it was given up.
+        // Copy the chunk, because HTTP/2 buffers it until the client reads it. A slice would keep
+        // the entire response in memory, even after eviction.
         let piece = Bytes::copy_from_slice(&self.rest[..self.rest.len().min(PIECE_BYTES)]);
         self.rest.advance(piece.len());
         Poll::Ready(Some(Ok(Frame::data(piece))))
     }
 }
 
-/// The body of an answer.
+/// A response body that can be evicted.
 struct Held {
     slot: Arc<Slot>,
-    /// Where others find it, and its number there.
+    /// The registry of evictable responses, and this response's key in it.
     shared: Option<(Arc<Shared>, u64)>,
 }
 
@@ -345,7 +355,7 @@ impl HttpBody for Held {
         let mut slot = lock(&self.slot);
         let Some(answer) = &mut *slot else {
             let error =
-                axum::Error::new("the answer was given up, because its client read nothing");
+                axum::Error::new("the response was dropped because the client stopped reading");
             return Poll::Ready(Some(Err(error)));
         };
         let polled = answer.poll_frame(context);
@@ -360,14 +370,14 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// Returns the body of an answer of so many bytes. Nobody has asked for it yet.
+    /// Returns an unpolled response body of `bytes` bytes.
     fn held(permit: MemoryPermit, bytes: u64) -> Body {
         let mut response = Response::new(Body::from(vec![0; bytes as usize]));
         response.extensions_mut().insert(Arc::new(permit));
         hold(response).into_body()
     }
 
-    /// Returns the size of the next piece.
+    /// Returns the size of the next chunk.
     async fn read(body: &mut Body) -> Option<Result<usize, axum::Error>> {
         let frame =
             std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await?;
@@ -390,7 +400,7 @@ mod tests {
     #[tokio::test]
     async fn an_unread_piece_keeps_no_more_of_its_answer_in_memory() {
         let answer = Bytes::from(vec![0; MIB as usize]);
-        let permit = MemoryBudget::new().try_take(MIB).expect("all is free");
+        let permit = MemoryBudget::new().try_take(MIB).expect("budget should be available");
         let mut body = Held::new(Body::from(answer.clone()), permit);
         let piece = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
         drop(body);
@@ -402,28 +412,28 @@ mod tests {
     async fn clients_that_read_nothing_lose_their_answers_to_those_who_wait() {
         let (first, begun) = (MemoryBudget::new(), Instant::now());
         let permit = first.next().try_take(64 * MIB - 1);
-        let mut slow = held(permit.expect("all is free"), 32 * MIB);
+        let mut slow = held(permit.expect("budget should be available"), 32 * MIB);
         let mut bodies = Vec::new();
         while let Some(permit) = first.next().try_take(64 * MIB - 1) {
             bodies.push(held(permit, MIB));
         }
-        // The oldest one is read a little all the time.
+        // The oldest response is read slowly but continuously.
         let reading = async {
             loop {
-                assert!(read(&mut slow).await.expect("there is more").is_ok());
+                assert!(read(&mut slow).await.expect("body should have more data").is_ok());
                 tokio::time::sleep(STALLED / 10).await;
             }
         };
         let waits = first.next();
         tokio::select! {
-            permit = waits.take(64 * MIB - 1) => drop(permit.expect("memory is free now")),
-            () = reading => unreachable!("it reads until the end"),
+            permit = waits.take(64 * MIB - 1) => drop(permit.expect("eviction should free memory")),
+            () = reading => unreachable!("the read loop never ends"),
         }
-        assert!(begun.elapsed() > STALLED, "everybody has some time");
-        assert!(read(&mut slow).await.expect("there is more").is_ok());
-        assert!(read(&mut bodies[0]).await.expect("it is told").is_err());
-        // No more are given up than needed.
-        let last = bodies.last_mut().expect("there are many");
-        assert!(read(last).await.expect("there is more").is_ok());
+        assert!(begun.elapsed() > STALLED, "evicted before the grace period ended");
+        assert!(read(&mut slow).await.expect("body should have more data").is_ok());
+        assert!(read(&mut bodies[0]).await.expect("body should yield an error").is_err());
+        // Only as many responses as necessary are evicted.
+        let last = bodies.last_mut().expect("list should not be empty");
+        assert!(read(last).await.expect("body should have more data").is_ok());
     }
 }

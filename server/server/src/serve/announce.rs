@@ -1,5 +1,6 @@
-//! Publishes a replica's name, its client URLs, and the key that checks its tokens. They go through the log, as etcd's member
-//! attributes do. A replica that isn't a member yet logs what it waits for.
+//! Publishes this member's name, client URLs and token verification key through the log, like
+//! etcd's member attributes. Also logs warnings while the member is waiting to join or has no
+//! leader.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,20 +14,21 @@ use crate::command::command::Kind;
 use crate::config::Config;
 use crate::data_dir;
 
-/// Time between two checks.
+/// The interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Time from the start to the first warning: the replica needs a moment to hear from its group.
+/// The delay before the first warning, which gives the member time to contact the cluster.
 const FIRST_COMPLAINT: Duration = Duration::from_secs(2);
-/// Time without a leader before a warning. An election takes less, even with split votes.
+/// How long the member may be without a leader before a warning. Elections take less time, even
+/// with split votes.
 const LEADERLESS: Duration = Duration::from_secs(5);
-/// Time between two warnings.
+/// The interval between warnings.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
-/// A member doesn't know that it is one before it has the leader's snapshot.
+/// A new member learns of its membership only from the leader's snapshot.
 const ARRIVING: &str =
-    "this member waits for the data that the leader sends it, and takes part once it has them";
+    "waiting for a snapshot from the leader; this member becomes active once it is installed";
 
-/// Publishes this replica's attributes whenever the store lacks them, for as long as the replica runs. The group
-/// forgets them when a member is added under the same id.
+/// Publishes this member's attributes whenever the store lacks them, until the replica stops. The
+/// cluster discards them when a member is added again under the same ID.
 pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>) {
     let mut complain_at = Instant::now() + FIRST_COMPLAINT;
     let mut lost_at = Instant::now();
@@ -38,7 +40,8 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
             return;
         }
         if !status.members.iter().any(|member| is_member(member.id)) {
-            // Only a member hears from a leader, and gets a term by that. On a slow link it may lose that leader now and then.
+            // A nonzero term means that a leader has contacted this replica, so it is a member. On
+            // a slow link, it may lose contact with the leader intermittently.
             if status.term > 0 && !std::mem::replace(&mut has_heard_leader, true) {
                 tracing::info!("{ARRIVING}");
             }
@@ -54,22 +57,22 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
         } else if api.node.catch_up().await.is_ok() {
             lost_at = Instant::now();
             for attributes in missing_attributes(&api, &own, &status.members) {
-                // A failed proposal is repeated later. Publishing twice does no harm.
+                // A failed proposal is retried later. Publishing is idempotent.
                 if let Err(status) = api.node.propose(Kind::Attributes(attributes)).await {
-                    tracing::debug!(%status, "name and client URLs are not published yet");
+                    tracing::debug!(%status, "failed to publish name and client URLs; will retry");
                 }
             }
             if !has_published && api.reader.attributes().get(&own.id) == Some(&own) {
                 has_published = true;
-                tracing::info!("the cluster has this member's name and client URLs");
+                tracing::info!("published this member's name and client URLs to the cluster");
             }
         }
         api.node.changed_or(INTERVAL).await;
     }
 }
 
-/// Returns the attributes that the store lacks: those of this replica, and the names of witnesses. A witness can't
-/// publish its own name, so the members that bootstrapped the group with it do.
+/// Returns the attributes missing from the store: this member's own, and the names of witnesses. A
+/// witness cannot publish its name, so the other initial members do.
 fn missing_attributes(
     api: &Api,
     own: &MemberAttributes,
@@ -86,9 +89,9 @@ fn missing_attributes(
 fn complain(name: &str, peer_url: &str, listens: &[SocketAddr]) {
     let listens: Vec<_> = listens.iter().map(SocketAddr::to_string).collect();
     tracing::warn!(
-        "this replica is no member of the cluster yet, and waits: add it with `little-raft member add {name} \
-         --peer-urls={peer_url}`; if it was added, the members look for it at the peer URL given there, and it listens on \
-         {}",
+        "waiting to be added to the cluster; run `little-raft member add {name} \
+         --peer-urls={peer_url}`; if this member was already added, check that its peer URL \
+         reaches the listen address {}",
         listens.join(" and ")
     );
 }
@@ -96,16 +99,18 @@ fn complain(name: &str, peer_url: &str, listens: &[SocketAddr]) {
 fn complain_of_silence(members: &[Member]) {
     let addresses: Vec<_> = members.iter().map(|member| member.address.as_str()).collect();
     tracing::warn!(
-        "there is no leader: a majority of the members must run and reach each other, at {}",
+        "there is no leader; a majority of the members must be running and able to reach each \
+         other at {}",
         addresses.join(", ")
     );
 }
 
-/// Notes the names that the flags give to members. Only `play` needs them, so a full disk doesn't end the start.
+/// Saves the member names from the flags. Only `replay` needs them, so a failure such as a full
+/// disk does not abort startup.
 pub(super) fn note_names(config: &Config) {
     let others = config.initial_members.iter().map(|member| (member.id, &*member.name));
     let names = others.chain([(config.id, &*config.name)]);
     if let Err(error) = data_dir::note_names(&config.data_dir, names) {
-        tracing::warn!(%error, "can't note the names of the members: `play` may show their ids");
+        tracing::warn!(%error, "cannot save member names; `replay` may show IDs instead");
     }
 }

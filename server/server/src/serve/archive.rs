@@ -1,4 +1,4 @@
-//! The archive of a server: the log that is kept for it, and its writer.
+//! Archive support: log retention and the archiver.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -11,12 +11,13 @@ use crate::api::Api;
 use crate::config::Config;
 use crate::store::Store;
 
-/// The log that each member keeps, so that the archive can catch up after a new election or a failure of its store. `docs/how-to/archive.md` states it.
+/// The amount of log that each member retains so that the archive can catch up after a leader
+/// change or an object store outage. Documented in `docs/how-to/archive.md`.
 const LOG_BYTES: u64 = 128 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Lets a member with an archive keep a longer log.
+/// Increases log retention if an archive is configured.
 pub(super) fn keep_log(config: &Config, builder: Builder<Store>) -> Builder<Store> {
     match config.archive {
         Some(_) => {
@@ -26,7 +27,7 @@ pub(super) fn keep_log(config: &Config, builder: Builder<Store>) -> Builder<Stor
     }
 }
 
-/// Starts the archiver, if there is an archive.
+/// Starts the archiver if an archive is configured.
 pub(super) fn start(
     config: &Config,
     replica: &Replica<Store>,
@@ -66,7 +67,7 @@ pub(super) async fn report_missing_url(api: Arc<Api>) {
         let is_leader = |id| status.leader.is_some_and(|leader| leader.0 == id);
         let is_stalled = !archiving.is_empty() && !archiving.iter().any(|attributes| is_leader(attributes.id));
         {
-            let mut since = api.unarchived_since.lock().expect("no holder panics");
+            let mut since = api.unarchived_since.lock().expect("mutex should not be poisoned");
             *since = is_stalled.then(|| since.unwrap_or_else(SystemTime::now));
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

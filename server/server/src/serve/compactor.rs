@@ -1,5 +1,6 @@
-//! Automatic compaction, by etcd's rules: old revisions go after a time, or once there are enough newer ones. Every replica
-//! watches the revisions, and the leader proposes.
+//! Automatic compaction with etcd's semantics: revisions are discarded after a period of time, or
+//! once enough newer ones exist. Every member samples the revision, and the leader proposes the
+//! compaction.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,16 +14,16 @@ use crate::api::Api;
 use crate::command::command::Kind;
 use crate::config::Retention;
 
-/// The longest time between two compactions by time.
+/// The maximum interval between periodic compactions.
 const PERIOD_MAX: Duration = Duration::from_secs(3600);
-/// The revisions are looked at so many times in a period.
+/// The number of revision samples per period.
 const LOOKS: u32 = 10;
-/// The shortest time between two looks.
+/// The minimum interval between samples.
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(10);
-/// The time between two compactions by number.
+/// The interval between compactions in revision mode.
 const NUMBER_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Compacts for as long as it is polled.
+/// Runs automatic compaction until the future is dropped.
 pub async fn run(api: Arc<Api>, retention: Retention) {
     let mut history = History::new(retention);
     let mut looks = interval(history.interval);
@@ -41,23 +42,23 @@ pub async fn run(api: Arc<Api>, retention: Retention) {
                 physical: false,
             };
             if let Err(status) = api.node.propose(Kind::Compact(request)).await {
-                tracing::warn!(%status, revision, "automatic compaction failed, and will be tried again");
+                tracing::warn!(%status, revision, "automatic compaction failed; will retry");
                 continue;
             }
-            tracing::info!(revision, "compacted automatically");
+            tracing::info!(revision, "completed automatic compaction");
         }
         history.compacted();
     }
 }
 
-/// The newest revision at each look, as far back as history is kept.
+/// Samples of the current revision, covering the retention period.
 struct History {
     retention: Retention,
     interval: Duration,
     seen: VecDeque<i64>,
-    /// The number of looks that `seen` has when it is complete.
+    /// The number of samples that cover the full retention period.
     seen_max: usize,
-    /// The number of looks until the next compaction.
+    /// The number of samples until the next compaction.
     wait: u32,
 }
 
@@ -85,7 +86,7 @@ impl History {
         }
     }
 
-    /// Notes the newest revision, and returns the one to compact if it is time.
+    /// Records the current revision and returns the revision to compact to, if a compaction is due.
     fn look(&mut self, newest: i64) -> Option<i64> {
         self.seen.push_back(newest);
         if self.seen.len() > self.seen_max {
@@ -101,7 +102,7 @@ impl History {
         }
     }
 
-    /// Notes that the revision was compacted.
+    /// Records that a compaction has completed.
     fn compacted(&mut self) {
         if let Retention::Time(_) = self.retention {
             self.wait = LOOKS;
@@ -113,7 +114,8 @@ impl History {
 mod tests {
     use super::*;
 
-    /// Returns the look and the revision of each compaction, if each look finds ten revisions more.
+    /// Returns the sample number and revision of each compaction, assuming ten new revisions per
+    /// sample.
     fn compactions(retention: Retention, looks: i64) -> Vec<(i64, i64)> {
         let mut history = History::new(retention);
         let mut compactions = Vec::new();

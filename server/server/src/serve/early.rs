@@ -1,7 +1,8 @@
-//! The time in which the store is read or fetched, which takes minutes if it is large. The server's ports answer `/livez` then, and systemd
-//! hears that the start goes on, so that nobody ends the server as hung.
+//! The startup phase, in which the store is loaded or fetched. This can take minutes for a large
+//! store, so the server answers `/livez` and extends systemd's timeout to avoid being killed as
+//! hung.
 //!
-//! Connections of gRPC wait, so that their clients use other members meanwhile.
+//! gRPC connections are left pending, so that their clients use other members in the meantime.
 
 use std::time::Duration;
 
@@ -20,18 +21,18 @@ use super::notify;
 use crate::port::connections::{Client, Clients};
 use crate::port::http::serve_client;
 
-/// The time in which systemd must hear of the server again.
+/// The amount by which each notification extends systemd's startup timeout.
 const PATIENCE: Duration = Duration::from_secs(60);
 const NEWS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The time before the server is open. It ends when this is dropped.
+/// A guard for the startup phase, which ends when the guard is dropped.
 pub(crate) struct Early {
     is_open: watch::Sender<bool>,
     news: AbortHandle,
 }
 
 impl Early {
-    /// Begins that time, and tells systemd so.
+    /// Begins the startup phase and notifies systemd.
     pub fn begin() -> Self {
         let extend = || notify(NotifyState::ExtendTimeoutUsec(PATIENCE.as_micros() as u32));
         extend();
@@ -47,7 +48,8 @@ impl Early {
         }
     }
 
-    /// Answers those clients of a port that ask for pages early. Returns all others, who wait until the server is open.
+    /// Serves HTTP endpoints on a port during startup. Returns all other connections, which are
+    /// held until startup completes.
     pub fn answer(&self, mut clients: Clients) -> Clients {
         let (waiting, served) = channel(1);
         let is_open = self.is_open.subscribe();
@@ -61,7 +63,7 @@ impl Early {
                 let (waiting, is_open) = (waiting.clone(), is_open.clone());
                 tokio::spawn(async move {
                     if let Some(client) = answer_early(client, is_open).await {
-                        // Nobody takes it if the server has stopped meanwhile.
+                        // Fails if the server has stopped in the meantime.
                         let _ = waiting.send(client).await;
                     }
                 });
@@ -78,7 +80,7 @@ impl Drop for Early {
     }
 }
 
-/// Answers a client that asks for pages while the server isn't open. Returns any other client once it is.
+/// Serves an HTTP client during startup. Any other client is returned once startup completes.
 async fn answer_early(client: Client, mut is_open: watch::Receiver<bool>) -> Option<Client> {
     let is_early = tokio::select! {
         biased;
@@ -93,13 +95,14 @@ async fn answer_early(client: Client, mut is_open: watch::Receiver<bool>) -> Opt
     None
 }
 
-/// Returns the pages. Each answer ends its connection, since the next request is for the open server.
+/// Returns the startup router. Every response closes the connection, so that the next request can
+/// reach the fully started server.
 fn pages() -> Router {
     let end = [(header::CONNECTION, "close")];
     let starting = (
         StatusCode::SERVICE_UNAVAILABLE,
         end.clone(),
-        "the server starts: it reads its store\n",
+        "the server is starting: loading the store\n",
     );
     Router::new()
         .route("/livez", get(move || async move { (end, "ok\n") }))
@@ -118,37 +121,37 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(20);
 
     async fn page(port: std::net::SocketAddr, path: &str) -> String {
-        let mut client = TcpStream::connect(port).await.expect("it listens");
+        let mut client = TcpStream::connect(port).await.expect("server should be listening");
         let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n");
         let sent = client.write_all(request.as_bytes()).await;
-        sent.expect("it is sent");
+        sent.expect("write should succeed");
         let mut answer = String::new();
         let read = timeout(TIMEOUT, client.read_to_string(&mut answer)).await;
-        read.expect("the connection ends").expect("it is text");
+        read.expect("connection should close").expect("response should be UTF-8");
         answer
     }
 
     #[tokio::test]
     async fn pages_are_answered_while_the_server_starts_and_grpc_waits() {
-        let port = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
-        let address = port.local_addr().expect("it is bound");
+        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");
+        let address = port.local_addr().expect("listener should be bound");
         let early = Early::begin();
         let mut clients = early.answer(accept(port, None, places(100)));
-        let mut grpc = TcpStream::connect(address).await.expect("it listens");
+        let mut grpc = TcpStream::connect(address).await.expect("server should be listening");
         let preface = grpc.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
-        preface.expect("it is sent");
+        preface.expect("write should succeed");
 
         assert!(page(address, "/livez").await.starts_with("HTTP/1.1 200"));
         assert!(page(address, "/readyz").await.starts_with("HTTP/1.1 503"));
         let waiting = timeout(Duration::from_millis(50), clients.next()).await;
-        assert!(waiting.is_err(), "it was accepted early");
+        assert!(waiting.is_err(), "gRPC connection was accepted during startup");
 
         drop(early);
         let client = timeout(TIMEOUT, clients.next()).await;
-        let mut client = client.expect("it is accepted").expect("the port is open");
+        let mut client = client.expect("connection should be accepted").expect("port should be open");
         let mut begin = [0; 3];
         let read = client.read_exact(&mut begin).await;
-        read.expect("nothing is lost");
+        read.expect("preface should be preserved");
         assert_eq!(&begin, b"PRI");
     }
 }

@@ -1,4 +1,4 @@
-//! The errors with which a server ends, and their exit codes.
+//! Fatal server errors and their exit codes.
 
 use std::io;
 use std::path::Path;
@@ -14,53 +14,53 @@ use crate::port::tls::TlsError;
 use crate::skip;
 use crate::store::StoreError;
 
-/// The error that ended serving.
+/// A fatal server error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// The settings can't be used.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The store can't be used.
+    /// The store cannot be opened or has failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The data directory can't be used.
+    /// The data directory is unusable.
     #[error(transparent)]
     DataDir(#[from] DirError),
-    /// The certificates can't be used.
+    /// The TLS certificates are unusable.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The keys for tokens can't be used.
+    /// The JWT keys are unusable.
     #[error(transparent)]
     Jwt(#[from] JwtError),
-    /// The port can't be used.
-    #[error("can't listen on {address}: {source}; {}", where_else(source, flag))]
+    /// A port cannot be bound.
+    #[error("cannot listen on {address}: {source}; {}", where_else(source, flag))]
     Listen {
         /// The address.
         address: Address,
         /// The flag that sets the address.
         flag: &'static str,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The cluster has recorded this member as the other kind: as a witness, or as a full replica.
+    /// The member was started as a witness but is registered as a full member, or vice versa.
     #[error(
-        "its cluster has this member for {}: remove the member, add it anew with another data directory, and start it \
-         {} --witness",
-        if *.is_witness { "a full one" } else { "a witness" },
+        "this member is registered in the cluster as {}; remove the member, add it again with a \
+         new data directory, and start it {} --witness",
+        if *.is_witness { "a full member" } else { "a witness" },
         if *.is_witness { "without" } else { "with" }
     )]
     RoleMismatch {
-        /// Whether this replica was started as a witness.
+        /// Whether the member was started as a witness.
         is_witness: bool,
     },
-    /// The replica couldn't start.
-    #[error("the replica can't start: {0}{hint}", hint = start_hint(.0))]
+    /// The replica failed to start.
+    #[error("the replica cannot start: {0}{hint}", hint = start_hint(.0))]
     Start(StartError),
-    /// The replica could not start again after a repair.
-    #[error("the replica can't start: {error}")]
+    /// The replica failed to restart after a repair.
+    #[error("the replica cannot start: {error}")]
     Restart {
-        /// The message of the error.
+        /// The error message.
         error: Arc<str>,
         /// Whether data is still corrupt or missing.
         is_corrupt: bool,
@@ -68,22 +68,22 @@ pub enum ServeError {
     /// The replica stopped because of a failure.
     #[error("the replica stopped: {0}")]
     Stopped(StopReason),
-    /// The store panicked at a command.
+    /// The store panicked while applying a command.
     #[error(
-        "the replica stopped: {reason}\nIf no corrected program is at hand, skip this entry on each member that stops at it:\n  {skip}"
+        "the replica stopped: {reason}\nIf no fixed version is available, skip this entry on each member that stops at it:\n  {skip}"
     )]
     Command {
-        /// The entry and the text of the panic.
+        /// The entry and the panic message.
         reason: StopReason,
         /// The command line that skips the entry.
         skip: String,
     },
-    /// The operating system refused.
-    #[error("can't {action}: {source}{}", open_files_hint(source))]
+    /// An operating system call failed.
+    #[error("cannot {action}: {source}{}", open_files_hint(source))]
     System {
         /// The action that failed.
         action: &'static str,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -99,7 +99,7 @@ impl From<StartError> for ServeError {
 }
 
 impl ServeError {
-    /// Returns the error for the replica in `data_dir`, which has stopped because of a failure.
+    /// Converts the stop reason of the failed replica in `data_dir` to an error.
     pub fn stopped(reason: StopReason, data_dir: &Path) -> Self {
         match reason {
             StopReason::Command { entry, .. } => {
@@ -111,7 +111,7 @@ impl ServeError {
         }
     }
 
-    /// Returns 2 for bad usage, 3 for damaged data, else 1.
+    /// Returns the exit code: 2 for a usage error, 3 for corrupt data, and 1 otherwise.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
@@ -134,7 +134,7 @@ impl ServeError {
     }
 }
 
-/// Returns a suffix with advice if the process has too many open files, and otherwise nothing.
+/// Returns a hint if the process has run out of file descriptors, or an empty string otherwise.
 fn open_files_hint(error: &io::Error) -> String {
     match data_dir::is_out_of_files(error) {
         true => format!("; {}", data_dir::remedy(error)),
@@ -149,10 +149,10 @@ fn start_hint(error: &StartError) -> String {
     }
 }
 
-/// Returns advice for a port that can't be used.
+/// Returns a hint for a port that cannot be bound.
 fn where_else(refused: &io::Error, flag: &str) -> String {
     match data_dir::is_out_of_files(refused) {
         true => data_dir::remedy(refused).into(),
-        false => format!("choose another with {flag}"),
+        false => format!("choose another address with {flag}"),
     }
 }

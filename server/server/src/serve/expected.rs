@@ -1,7 +1,8 @@
-//! The first start of a member that was added: it finds the id that its cluster has given to it.
+//! Determines the ID of a newly added member on its first start.
 //!
-//! That id comes from the URL in `member add`. The member's own flags may have a name where that URL has an address, or the other way
-//! round. So the member asks its cluster. A name only chooses among ids that the cluster has recorded: it never makes one.
+//! The ID is derived from the URL passed to `member add`. The member's own flags may use a host
+//! name where that URL used an IP address, or vice versa, so the member queries the cluster. DNS
+//! only selects among the IDs that the cluster has recorded and is never used to derive one.
 
 use std::time::Duration;
 
@@ -10,11 +11,11 @@ use little_raft::cluster::{Member, Witness};
 
 use crate::config::{Config, is_same_place};
 
-/// The time for the cluster to list its members.
+/// The timeout for fetching the member list.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Gives a replica that joins the id of the member that is expected at its address. It keeps the id from its flags if the cluster
-/// doesn't answer, or expects nobody there yet.
+/// Assigns a joining member the ID that the cluster has registered for its address. Keeps the ID
+/// derived from the flags if the cluster does not respond or has no such member yet.
 pub(super) fn take_id(config: &mut Config) {
     if config.has_begun || !config.joins {
         return;
@@ -30,7 +31,8 @@ pub(super) fn take_id(config: &mut Config) {
     else {
         return;
     };
-    // A member with a data directory is another replica, unless the mark says that it has lived here.
+    // A member that already has a data directory is a different replica, unless the member file
+    // shows that it used this directory.
     let mut expected = members
         .iter()
         .filter(|member| member.directory_id.is_none() || Some(member.id) == config.former_id);
@@ -43,7 +45,7 @@ pub(super) fn take_id(config: &mut Config) {
     };
     if let Some(member) = expected.find(is_here) {
         let (id, address) = (member.id, &member.address);
-        tracing::info!("this replica is the member {id}, which was added at {address}");
+        tracing::info!("using member ID {id}, which was added with address {address}");
         (config.id, own.id) = (id, id);
         own.peer_address.clone_from(address);
     }
@@ -62,7 +64,7 @@ fn members(config: &Config) -> Vec<Member> {
         Some(tls) => Client::<Witness>::with_tls(addresses, tls.clone()),
         None => Client::new(addresses),
     };
-    // If nobody answers, the start of the replica says why.
+    // If no member responds, the error is reported when the replica starts.
     let membership = client.timeout(ASK_TIMEOUT).members().wait();
     membership.map(|membership| membership.members).unwrap_or_default()
 }

@@ -1,7 +1,7 @@
-//! The ends of this member's certificates: a metric for each, and a warning in time.
+//! Certificate expiry monitoring: a metric for each certificate, and warnings ahead of expiry.
 //!
-//! An operator may replace the files while the server runs. So they are read anew for each page of metrics, and each minute for the
-//! warning.
+//! Operators may replace the files while the server is running, so they are reread on every scrape,
+//! and once a minute for the warnings.
 
 mod warnings;
 
@@ -17,19 +17,19 @@ use crate::config::{CertificateSource, Config};
 use crate::metrics::Metrics;
 use warnings::Warnings;
 
-/// Time between two looks for a reason to warn.
+/// The interval between expiry checks.
 const LOOK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A certificate, and the last moment at which it counts.
+/// A certificate and its expiry time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Expiry {
     subject: String,
-    /// It tells a renewed authority from the old one, which has the same subject.
+    /// Distinguishes a renewed CA from the old one with the same subject.
     serial: String,
     at: OffsetDateTime,
 }
 
-/// Adds the metric, and warns for as long as the runtime lives.
+/// Registers the metric and spawns the tasks that log warnings.
 pub(super) fn watch(config: &Config, metrics: &Metrics) {
     let sources = &config.certificates_in_use;
     metrics.add_collector(Metric {
@@ -66,10 +66,11 @@ fn expiries(source: &CertificateSource) -> Vec<Expiry> {
     source.read().iter().filter_map(|der| expiry(der)).collect()
 }
 
-/// The metric. Each page gets new gauges, so a certificate that was replaced leaves no series behind.
+/// The expiry collector. It creates new gauges for every scrape, so that a replaced certificate
+/// leaves no stale series.
 struct Metric {
     sources: Vec<CertificateSource>,
-    /// It describes the metric to the registry.
+    /// Used only to describe the metric to the registry.
     empty: IntGaugeVec,
 }
 
@@ -83,7 +84,8 @@ impl Collector for Metric {
         for source in &self.sources {
             let file = source.file.as_ref().map(|path| path.to_string_lossy());
             for expiry in expiries(source) {
-                // Without a file, each look finds another serial number. Each would begin a new series.
+                // A generated certificate has a new serial number on every scrape, which would
+                // create a new series each time.
                 let (file, serial) = file.as_ref().map_or(("", ""), |path| (path, &expiry.serial));
                 let gauge = gauges.with_label_values(&[source.flag, file, &expiry.subject, serial]);
                 gauge.set(expiry.at.unix_timestamp());
@@ -95,7 +97,7 @@ impl Collector for Metric {
 
 fn gauges() -> IntGaugeVec {
     let name = "little_raft_certificate_expiry_timestamp_seconds";
-    let options = Opts::new(name, "When a certificate ends, in seconds since 1970.");
+    let options = Opts::new(name, "Unix time at which the certificate expires.");
     let gauges = IntGaugeVec::new(options, &["flag", "file", "subject", "serial"]);
-    gauges.expect("its name and labels are valid")
+    gauges.expect("metric name and labels should be valid")
 }

@@ -1,7 +1,7 @@
-//! A member with a store. Its replica is started once, and reopens the store after each repair.
+//! Runs a full member. The replica is started once and reopens the store after each repair.
 //!
-//! The API holds readers that keep the store's file open. It therefore runs on its own tokio runtime
-//! for each opened store, and dropping that runtime releases all of them.
+//! The API holds readers that keep the store file open. It therefore runs on a separate tokio
+//! runtime for each opened store, and dropping that runtime releases all of the readers.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -12,18 +12,19 @@ use tokio::sync::{oneshot, watch};
 
 use super::early::Early;
 use super::process::api_runtime;
-use super::{Monitoring, Port, ServeError, api, archive, group, open_ports, serve_api, tokens};
+use super::{Monitoring, Port, ServeError, api, archive, open_ports, replica_builder, serve_api, tokens};
 use crate::config::Config;
 use crate::data_dir::{self, store_file};
 use crate::node::until;
 use crate::store::{Reader, Store, StoreError};
 
-/// What the replica's factory passes to the API. The API holds the lock while it serves, which
-/// delays a repair until the store is released.
+/// State passed from the replica's store factory to the API. The API holds the lock while serving,
+/// which delays a repair until the store is released.
 #[derive(Default)]
 struct Opened {
     reader: Option<Reader>,
-    /// Why the last store failed or could not be opened. The replica only has a summary of it.
+    /// The error with which the last store failed or could not be opened. The replica keeps only a
+    /// summary.
     failure: Option<ServeError>,
 }
 
@@ -39,7 +40,8 @@ pub(super) fn opener(config: &Config) -> impl FnMut() -> Result<Store, ServeErro
     }
 }
 
-/// Serves until a signal arrives or the replica stops for good. Returns the reason in that case.
+/// Serves until a shutdown signal arrives or the replica stops permanently, in which case the
+/// reason is returned.
 pub(super) fn serve(
     config: &Config,
     monitoring: &Monitoring,
@@ -52,7 +54,7 @@ pub(super) fn serve(
     data_dir::claim(&config.data_dir, false)?;
     let mut first_tokens = Some(tokens(config)?);
     let shared = Shared::default();
-    let builder = archive::keep_log(config, group(config, monitoring));
+    let builder = archive::keep_log(config, replica_builder(config, monitoring));
     let replica = runtime.block_on(start(builder, open, &shared, stopping.clone()))?;
     let ended = loop {
         let opened = lock(&shared);
@@ -82,7 +84,7 @@ pub(super) fn serve(
             break None;
         }
     };
-    // It may fail only now, when it writes what is left.
+    // The replica can still fail here, while writing its remaining data.
     let stopped = replica.stop().wait();
     match lock(&shared).take_failure() {
         Some(error) => Err(error),
@@ -117,7 +119,7 @@ async fn start(
     let started = tokio::select! {
         started = &mut started => started,
         _ = stopping.wait_for(|stop| *stop) => {
-            // The store is being repaired, and a repair may end at any point.
+            // The store is being repaired, and a repair can safely be interrupted at any point.
             let failure = lock(shared).failure.take();
             match failure {
                 Some(error) => return Err(error),
@@ -125,7 +127,7 @@ async fn start(
             }
         }
     };
-    let started = started.expect("the start does not panic");
+    let started = started.expect("startup thread should not panic");
     started.map_err(|error| lock(shared).failure.take().unwrap_or_else(|| error.into()))
 }
 
@@ -175,7 +177,7 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
         status = ended() => return status.stopped,
         error = reader.failed() => error,
     };
-    tracing::error!(%error, "the store can't go on");
+    tracing::error!(%error, "the store has failed");
     if !matches!(error, StoreError::Damaged { .. }) {
         return Some(StopReason::Machine(error.to_string().into()));
     }
@@ -183,7 +185,7 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
     ended().await.stopped
 }
 
-/// Waits for the end of a repair. Returns `false` if it has failed, or a signal has arrived.
+/// Waits for a repair to finish. Returns `false` if it failed or a shutdown signal arrived.
 async fn is_repaired(replica: &Replica<Store>, mut stopping: watch::Receiver<bool>) -> bool {
     tokio::select! {
         _ = until(replica, |_| !replica.is_repairing()) => replica.status().stopped.is_none(),
@@ -192,7 +194,7 @@ async fn is_repaired(replica: &Replica<Store>, mut stopping: watch::Receiver<boo
 }
 
 impl Opened {
-    /// Releases the store, and returns its failure.
+    /// Releases the store and returns its error, if any.
     fn take_failure(&mut self) -> Option<ServeError> {
         let failure = self.reader.take().and_then(|reader| reader.failure());
         failure.map(ServeError::from).or(self.failure.take())

@@ -1,7 +1,8 @@
-//! The leader ends the leases whose time is over.
+//! Lease expiry on the leader.
 //!
-//! Clients keep leases alive in the leader's memory (`store/lease_ends.rs`). The end of a lease is a command, which counts only in
-//! the same term: the next leader gives every lease its full time.
+//! Keep-alives only update the leader's memory (`store/lease_ends.rs`). Expiring a lease is a
+//! command that takes effect only in the same term, because the next leader resets every lease to
+//! its full TTL.
 
 use std::time::Duration;
 
@@ -13,15 +14,15 @@ use crate::command::{ExpireLease, Lease};
 use crate::node::{Node, not_proposed};
 use crate::store::Reader;
 
-/// Time between two attempts while the commands are refused, for example because the disk is full.
+/// The retry interval while expiry commands are rejected, for example because the disk is full.
 const RETRY: Duration = Duration::from_millis(100);
-/// Time from the end of a lease to the command. If this process was paused, clients that kept their leases alive meanwhile are
-/// heard first.
+/// The delay between a lease's deadline and its expiry command. If this process was paused, the
+/// delay lets queued keep-alives be processed first.
 const GRACE: Duration = Duration::from_millis(500);
-/// The number of leases that are ended at once. The others wait, so that other commands get their turn.
+/// The maximum number of leases expired per batch, so that other commands are not starved.
 const EXPIRED_MAX: usize = 100;
 
-/// Ends leases whenever this replica leads.
+/// Expires leases whenever this replica is the leader.
 pub async fn run(node: &Node, reader: &Reader) {
     loop {
         let term = node.leads().await;
@@ -33,44 +34,48 @@ pub async fn run(node: &Node, reader: &Reader) {
             tracing::debug!(
                 term,
                 reason = status.message(),
-                "leases are not watched now"
+                "lease expiry is paused"
             );
             tokio::time::sleep(RETRY).await;
         }
     }
 }
 
-/// Knows which leases a leader has to end in its term.
+/// Tracks which leases the leader must expire during its term.
 pub struct Lessor {
     reader: Reader,
     term: u64,
 }
 
 impl Lessor {
-    /// Gives all leases their full time. `time` is the group's. The store must have applied all earlier terms.
+    /// Resets all leases to their full TTL, starting at the cluster time `time`. The store must
+    /// have applied all entries of earlier terms.
     pub fn lead(reader: Reader, term: u64, time: u64) -> Self {
         reader.lead_leases(term, time);
         Self { reader, term }
     }
 
-    /// Takes some of the leases whose time was over at `time`. Each gets a [command](Self::end), and its [outcome](Self::ended).
+    /// Takes a batch of leases whose deadline had passed at `time`. The caller must propose a
+    /// [command](Self::end) for each and report its [outcome](Self::ended).
     pub fn due(&self, time: u64) -> Vec<Lease> {
         self.reader.take_ended_leases(time, EXPIRED_MAX)
     }
 
-    /// Returns the command that ends a lease, and the term in which it counts: the next leader gives the lease its full time.
+    /// Returns the command that expires a lease, and the only term in which it may take effect.
     pub fn end(&self, lease: Lease) -> (Kind, u64) {
         let Lease { id, granted, .. } = lease;
         (Kind::ExpireLease(ExpireLease { id, granted }), self.term)
     }
 
-    /// Notes how such a command ended.
+    /// Records the outcome of an expiry command.
     ///
     /// # Errors
-    /// Why it is certainly not applied. Then the lease is due again.
+    ///
+    /// Returns the error if the command was definitely not applied. The lease then becomes due
+    /// again.
     pub fn ended(&self, id: i64, outcome: Result<(), ProposeError>) -> Result<(), ProposeError> {
         match outcome {
-            // It is still in the log. It takes effect, or this term is over.
+            // The command is still in the log, so either it takes effect or this term ends.
             Err(error) if error.is_unknown() => Ok(()),
             Err(error) => {
                 self.reader.lease_goes_on(id);
@@ -82,7 +87,7 @@ impl Lessor {
 }
 
 async fn end_leases(node: &Node, reader: &Reader, term: u64) -> Result<(), Status> {
-    // After it, the store has the leases of all earlier terms.
+    // After the barrier, the store contains the leases from all earlier terms.
     node.barrier().await?;
     let lessor = Lessor::lead(reader.clone(), term, node.time());
     let mut granted = reader.first_lease_end();
@@ -96,7 +101,7 @@ async fn end_leases(node: &Node, reader: &Reader, term: u64) -> Result<(), Statu
             }
             Some(left) => {
                 let left = Duration::from_nanos(left);
-                // It ends early if another lease is the first now.
+                // Wake up early if another lease now has the earliest deadline.
                 drop(tokio::time::timeout(left, granted.changed()).await);
             }
             None if granted.changed().await.is_err() => return Ok(()),
@@ -105,7 +110,7 @@ async fn end_leases(node: &Node, reader: &Reader, term: u64) -> Result<(), Statu
     }
 }
 
-/// Ends all leases whose time was over at `time`.
+/// Expires all leases whose deadline had passed at `time`.
 async fn expire(node: &Node, lessor: &Lessor, time: u64) -> Result<(), Status> {
     loop {
         let due = lessor.due(time);

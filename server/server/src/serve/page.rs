@@ -1,4 +1,4 @@
-//! The page that shows the group, on a port of its own. It only looks.
+//! The read-only dashboard, served on its own port.
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -22,24 +22,25 @@ use crate::api::views::{Rights, until_rights_change};
 use crate::config::Config;
 use crate::port::connections;
 
-/// The most pages that are open at once.
+/// The maximum number of concurrently open dashboards.
 const PAGES_MAX: usize = 64;
 
-/// The server under the page, and how the page reaches all members.
+/// Shared state of the dashboard handlers.
 #[derive(Clone)]
 struct Seen {
     api: Arc<Api>,
     connection: Arc<Connection>,
-    /// The connections to the members, which all open pages share. All users see the same, until any rights change.
+    /// Connections to the members, shared by all open dashboards until the auth state changes.
     group: Arc<Mutex<Option<(Rights, Weak<Followed>)>>>,
     pages: Arc<Semaphore>,
 }
 
-/// The page's user, if the cluster has users, and the rights at the time when the password was checked.
+/// The dashboard user, if authentication is enabled, and the auth state at the time of the password
+/// check.
 #[derive(Clone)]
 struct User(Option<String>, Rights);
 
-/// Returns the answers to browsers.
+/// Returns the dashboard's router.
 pub fn router(api: &Arc<Api>, config: &Config) -> Router {
     let about = About {
         mode: Mode::Watch,
@@ -59,7 +60,7 @@ pub fn router(api: &Arc<Api>, config: &Config) -> Router {
         .layer(from_fn_with_state(seen, ask_for_user))
 }
 
-/// Returns how to reach the members: as their clients, with this server's certificate.
+/// Returns client settings for connecting to the members with this server's certificate.
 fn connection(config: &Config) -> Connection {
     let mut connection = Connection::to(config.client_urls.clone());
     let mut ports = config.client_ports.iter();
@@ -68,7 +69,7 @@ fn connection(config: &Config) -> Connection {
             cacert: own.trusted.clone(),
             cert: Some(own.own.clone()),
             key: Some(own.key.clone()),
-            // Members that make their own certificates have nobody who vouches for them.
+            // Self-signed certificates cannot be verified.
             insecure_skip_tls_verify: own.is_made,
             insecure_transport: true,
         };
@@ -76,7 +77,7 @@ fn connection(config: &Config) -> Connection {
     connection
 }
 
-/// Lets only users see the group, once there are any. The page's code is no secret.
+/// Requires a login for cluster data if authentication is enabled. Static assets are public.
 async fn ask_for_user(State(seen): State<Seen>, mut request: Request, next: Next) -> Response {
     let shows_the_group = ["/", "/about", "/frames"].contains(&request.uri().path());
     if !shows_the_group {
@@ -90,7 +91,7 @@ async fn ask_for_user(State(seen): State<Seen>, mut request: Request, next: Next
         }
         Ok(None) => {
             let ask = [(header::WWW_AUTHENTICATE, "Basic realm=\"Little Raft\"")];
-            let text = "a user of the cluster is needed\n";
+            let text = "authentication is required\n";
             (StatusCode::UNAUTHORIZED, ask, text).into_response()
         }
         Err(status) => {
@@ -99,7 +100,8 @@ async fn ask_for_user(State(seen): State<Seen>, mut request: Request, next: Next
     }
 }
 
-/// Returns the user who asks, or `None` if it is none. This asks no other member, so that the page also works without a majority.
+/// Authenticates the request, returning `None` on failure. No other member is contacted, so that
+/// the dashboard works without a quorum.
 async fn user(
     api: &Api,
     connection: &connections::Connection,
@@ -121,16 +123,16 @@ async fn user(
     Ok(is_user.then_some(User(Some(name), rights)))
 }
 
-/// Shows the group, moment by moment.
+/// Streams the cluster state as a sequence of frames.
 async fn frames(State(seen): State<Seen>, Extension(user): Extension<User>) -> Response {
     let Ok(page) = Arc::clone(&seen.pages).try_acquire_owned() else {
-        let text = format!("{PAGES_MAX} pages are open already: close one\n");
+        let text = format!("too many open dashboards (limit: {PAGES_MAX})\n");
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     };
     let rights = user.1;
     let group = seen.group(user);
     let frames = group.watch().await.map(move |frame| {
-        // The members are asked for as long as somebody watches.
+        // Keep the member connections and the permit alive for the lifetime of the stream.
         let _ = (&group, &page);
         frame
     });
@@ -139,7 +141,7 @@ async fn frames(State(seen): State<Seen>, Extension(user): Extension<User>) -> R
 }
 
 impl Seen {
-    /// Returns the group as other pages follow it. If none does, this user's page begins to.
+    /// Returns the shared cluster subscription, starting it as this user if there is none.
     fn group(&self, User(user, rights): User) -> Arc<Followed> {
         let mut shared = self.group.lock().unwrap_or_else(PoisonError::into_inner);
         let same_rights = shared.as_ref().filter(|(since, _)| *since == rights);
@@ -151,7 +153,7 @@ impl Seen {
         group
     }
 
-    /// Follows the group with the rights of a user.
+    /// Subscribes to the cluster with a user's permissions.
     fn follow(&self, user: Option<String>) -> Followed {
         let (api, connection) = (Arc::clone(&self.api), Arc::clone(&self.connection));
         let connect = move |endpoints| {
@@ -160,7 +162,7 @@ impl Seen {
                 ..Connection::clone(&connection)
             };
             if let Some(user) = &user {
-                // Other members get a token and never the password.
+                // Send other members a token, never the password.
                 let token = api.tokens.make(&api.reader.auth(), user);
                 connection.credentials.token = token.ok();
             }

@@ -1,14 +1,15 @@
-//! A parent process that must not leave the server behind.
+//! Ties the server's lifetime to its parent process.
 
 use std::io;
 
 use little_raft::internals::Partition;
 
-/// Ends this process when its parent ends. Even a parent killed with SIGKILL closes its end of the pipe. Nothing
-/// acknowledged is lost, as after SIGKILL. Until then, the parent can cut this replica off by a line.
+/// Makes this process exit when its parent does. Even a parent killed with SIGKILL closes its end
+/// of the pipe. As with SIGKILL, no acknowledged write is lost. The parent can also partition this
+/// replica by writing a line to stdin.
 pub fn obey() -> Partition {
-    // A paused process doesn't notice that the pipe was closed, but the kernel can still end it. Other systems have
-    // only the pipe.
+    // A stopped process does not notice that the pipe was closed, but on Linux the kernel can still
+    // kill it. Other systems rely on the pipe alone.
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{Signal, set_parent_process_death_signal};

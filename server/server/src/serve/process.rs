@@ -1,4 +1,4 @@
-//! The life of the process: its signals and its tokio runtimes.
+//! Process lifecycle: signal handling and tokio runtimes.
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
@@ -8,13 +8,14 @@ use super::{
 };
 use crate::config::{Config, ServeArgs};
 
-/// The fewest threads of the runtime: a storage read that blocks one thread must not block all others.
+/// The minimum number of worker threads, so that one blocking storage read does not stall all
+/// requests.
 const RUNTIME_THREADS_MIN: usize = 4;
 
-/// Serves until a signal asks to stop, or until a failure that no repair undoes.
+/// Serves until a shutdown signal arrives or an unrepairable failure occurs.
 pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     let partition = args.exit_with_stdin.then(parent::obey);
-    // This runtime lasts as long as the process, unlike that of the API.
+    // Unlike the API's runtime, this one lives as long as the process.
     let outer = runtime(1)?;
     let stopping = outer.block_on(async { stop_signal() })?;
     let mut config = Config {
@@ -63,7 +64,7 @@ fn stop_signal() -> Result<watch::Receiver<bool>, ServeError> {
             _ = interrupt.recv() => {}
         }
         sender.send_replace(true);
-        // A second signal ends the process at once.
+        // A second signal terminates the process immediately.
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}

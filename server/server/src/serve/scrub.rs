@@ -1,4 +1,5 @@
-//! Reads all records of the store now and then, so that damage is found while the other members still have the data.
+//! Periodically reads every record in the store, so that corruption is detected while other members
+//! still have intact copies.
 
 use std::time::Duration;
 
@@ -7,14 +8,14 @@ use tokio::time::sleep;
 
 use crate::store::{Reader, Revision};
 
-/// A pass reads this many bytes at a time, and pauses after them: 10 MB a second.
+/// A scrub reads this many bytes per step and then pauses, which limits it to 10 MB/s.
 const STEP_BYTES: usize = 1_000_000;
 const PAUSE: Duration = Duration::from_millis(100);
 const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Makes a pass after each interval. Damage fails the store, which starts a repair.
+/// Scrubs the store once per interval. Corruption fails the store, which triggers a repair.
 pub(super) async fn run(reader: Reader, interval: Duration) {
-    // The library reads the log at the end of each interval.
+    // Offset from the library's log scrub, which runs at the end of each interval.
     sleep(interval / 2).await;
     loop {
         let mut next = Some(Revision::default());
@@ -29,7 +30,7 @@ pub(super) async fn run(reader: Reader, interval: Duration) {
     }
 }
 
-/// Fails the store, which starts a repair, if the store's file is deleted.
+/// Fails the store, which triggers a repair, if the store file is deleted.
 pub(super) async fn watch_file(reader: Reader) {
     while reader.check_exists().is_ok() {
         sleep(EXISTENCE_INTERVAL).await;

@@ -17,11 +17,11 @@ struct Line {
     args: ServeArgs,
 }
 
-/// Returns the settings of one of two servers. The other one is down, so nothing is committed, and no write reveals
-/// the damage.
+/// Returns the configuration of one member of a two-member cluster. The other member is down, so
+/// nothing commits and no write can expose the corruption.
 fn one_of_two(data_dir: &std::path::Path) -> Config {
     let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|free| free.local_addr());
-    let url = format!("http://{}", port.expect("loopback has free ports"));
+    let url = format!("http://{}", port.expect("a loopback port should be available"));
     let data_dir = data_dir.display().to_string();
     let both = format!("default={url},other=http://127.0.0.1:9");
     let flags = [
@@ -31,10 +31,10 @@ fn one_of_two(data_dir: &std::path::Path) -> Config {
         ["--initial-advertise-peer-urls", &url],
     ];
     let line = ["serve"].into_iter().chain(flags.into_iter().flatten());
-    Config::new(&Line::parse_from(line).args).expect("they are good")
+    Config::new(&Line::parse_from(line).args).expect("flags should be valid")
 }
 
-/// Returns a store with a key that was written before the log began.
+/// Returns a store containing a key that predates the log.
 fn with_a_key(file: &File, key: &Bytes) -> Store {
     let mut store = damage::open(file).unwrap();
     let put = encode(Kind::Put(PutRequest {
@@ -62,7 +62,7 @@ fn damage_that_a_read_meets_ends_the_server() {
     let (sender, ended) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         let mut store = Some(store);
-        let open = move || Ok(store.take().expect("no other member can repair it"));
+        let open = move || Ok(store.take().expect("store should be opened only once"));
         sender.send(full::serve(
             &config,
             &Monitoring::new(&config),
@@ -79,7 +79,7 @@ fn damage_that_a_read_meets_ends_the_server() {
     file.rot();
     assert_eq!(reader.range(&request).unwrap_err(), Refusal::Corrupt);
     let ended = ended.recv_timeout(Duration::from_secs(30));
-    let error = ended.expect("it ends").unwrap_err();
+    let error = ended.expect("server should stop").unwrap_err();
     let is_damage = matches!(error, ServeError::Store(StoreError::Damaged { .. }));
     assert!(is_damage, "{error}");
     drop(std::fs::remove_dir_all(data_dir));
@@ -94,6 +94,6 @@ async fn damage_that_nobody_reads_is_found_by_a_slow_pass() {
     file.rot();
     let pass = scrub::run(reader.clone(), Duration::from_millis(1));
     let ended = tokio::time::timeout(Duration::from_secs(30), pass).await;
-    ended.expect("damage ends it");
+    ended.expect("scrub should stop at the corruption");
     assert!(matches!(reader.failure(), Some(StoreError::Damaged { .. })));
 }

@@ -1,4 +1,5 @@
-//! The outcome of a command. All members apply it, but only the one whose client waits reads the values for the answer.
+//! The result of applying a command. Every member applies it, but only the member with the waiting
+//! client reads the values for the response.
 
 use std::fmt;
 
@@ -10,15 +11,16 @@ use super::error::{Refusal, StoreError};
 use super::execute::Answer;
 use super::range::{Page, Selection};
 
-/// The most keys that are read at once, without a change of threads.
+/// The maximum number of keys that are read inline, without moving to a blocking thread.
 const SHORT_MAX: usize = 100;
 
-/// An answer whose keys and values are selected, and not read yet.
+/// A response whose keys have been selected but not yet read.
 pub struct Applied {
     answer: Answer,
-    /// The keys of each range and each deletion in the answer, in order. `None` if a deletion doesn't return its keys.
+    /// The selected keys of each range and deletion, in order. `None` for a deletion that does not
+    /// return its keys.
     selected: Vec<Option<Selection>>,
-    /// The file at that moment, if something was selected.
+    /// A view of the file at apply time, if any keys were selected.
     view: Option<DiskView>,
 }
 
@@ -41,16 +43,17 @@ impl Applied {
         }
     }
 
-    /// Returns whether so many keys have to be read that it may take long.
+    /// Returns whether reading the selected keys may take a long time.
     pub fn is_long(&self) -> bool {
         let keys = self.selected.iter().flatten().map(Selection::len);
         keys.sum::<usize>() > SHORT_MAX
     }
 
-    /// Reads the values, and returns the answer.
+    /// Reads the values and returns the response.
     ///
     /// # Errors
-    /// If a record can't be read or is damaged.
+    ///
+    /// Returns an error if a record is unreadable or corrupt.
     pub fn answer(self) -> Result<Answer, Refusal> {
         let Self {
             mut answer,
@@ -75,7 +78,7 @@ impl Applied {
 type Pages<'a> = &'a mut dyn Iterator<Item = Result<Page, StoreError>>;
 
 fn next(pages: Pages<'_>) -> Result<Page, StoreError> {
-    pages.next().expect("each range and deletion has one")
+    pages.next().expect("each range and deletion should have a selection")
 }
 
 fn fill(txn: &mut TxnResponse, pages: Pages<'_>) -> Result<(), StoreError> {

@@ -1,4 +1,4 @@
-//! The commands about users, roles and rights.
+//! Commands that manage users, roles and permissions.
 
 use std::sync::Arc;
 
@@ -14,11 +14,13 @@ use super::span::span;
 use crate::command::command::Kind;
 use crate::command::{Auth, Role, User};
 
-/// The revision of users and roles rises by this number in a restored cluster. It is more than the changes that a backup can lack.
+/// The auth revision bump in a restored cluster. It exceeds the number of changes that a backup can
+/// be missing.
 const RESTORED_BUMP: u64 = 1_000_000;
 
 impl Execution<'_> {
-    /// Changes users, roles or rights. The command must be about them.
+    /// Applies a command that changes users, roles or permissions. `command` must be an auth
+    /// command.
     pub(super) fn manage(&mut self, command: Kind) -> Result<(), Refusal> {
         let auth = Arc::make_mut(&mut self.state.auth);
         if !auth.manage(command)? {
@@ -31,7 +33,8 @@ impl Execution<'_> {
 }
 
 impl Auth {
-    /// Ends all tokens of the former cluster, also those that the operator's keys have signed after the backup was made.
+    /// Invalidates all tokens from the old cluster, including JWTs issued after the backup was
+    /// taken.
     pub(super) fn end_tokens(&mut self) {
         if self.users.is_empty() {
             return;
@@ -42,7 +45,8 @@ impl Auth {
         }
     }
 
-    /// Returns whether something has changed. A refused command changes nothing.
+    /// Applies an auth command and returns whether anything changed. A rejected command changes
+    /// nothing.
     fn manage(&mut self, command: Kind) -> Result<bool, AuthRefusal> {
         match command {
             Kind::EnableAuth(_) => return self.enable(),
@@ -91,7 +95,7 @@ impl Auth {
             }
             Kind::GrantPermission(request) => self.grant_permission(request)?,
             Kind::RevokePermission(request) => self.revoke_permission(&request)?,
-            other => unreachable!("it is not about users or roles: {other:?}"),
+            other => unreachable!("not an auth command: {other:?}"),
         }
         self.revision += 1;
         Ok(true)
@@ -109,7 +113,7 @@ impl Auth {
         Ok(true)
     }
 
-    /// Refuses to take root's power away while rights count.
+    /// Prevents removing the root user or its root role while authentication is enabled.
     fn guard_root(&self, user: &str, role: &str) -> Result<(), AuthRefusal> {
         match self.enabled && user == ROOT && role == ROOT {
             true => Err(AuthRefusal::InvalidManagement),

@@ -1,5 +1,6 @@
-//! The bounds on what a request may cost. Each member pays for a command in the log, while all later ones wait: without
-//! bounds, a small command with a huge answer would end every member, at each start anew.
+//! Limits on the cost of a request. Every member applies each command while all later ones wait, so
+//! without limits a small command with a huge response could crash every member, and do so again
+//! after each restart.
 
 use std::cell::Cell;
 
@@ -8,19 +9,22 @@ use super::index::{Index, KeyRange, Version};
 use crate::command::Limits;
 use crate::command::command::Kind;
 
-/// The limits of a transaction, and of a deletion that returns what it deletes. `docs/reference/etcd-compatibility.md` states them.
+/// The limits for a transaction, or for a deletion that returns the deleted keys. Documented in
+/// `docs/reference/etcd-compatibility.md`.
 pub const LIMITS: Limits = Limits {
     keys: 10_000_000,
     bytes: 64 << 20,
 };
-/// The keys that each range counts for beyond its own. They stand for keys whose deletion is compacted: a walk meets
-/// those that aren't removed yet, and they can't be counted, since other members have removed them.
+/// A fixed number of keys charged per range, to cover compacted tombstones. A scan still visits
+/// those that have not been removed yet, but they cannot be counted because other members may have
+/// removed them.
 const RANGE_KEYS: u64 = 50_000;
-/// The bytes that each key counts for beyond its own. They stand for the memory and time that even a tiny one takes.
+/// A fixed number of bytes charged per key, to cover the memory and CPU overhead of even a tiny
+/// key.
 const KEY_BYTES: u64 = 256;
 
-/// Returns the limits with which a command is proposed. A put reads one key, and a deletion that returns nothing visits
-/// each key once, however many there are. So these have no limits.
+/// Returns the limits to propose a command with. A put reads only one key, and a deletion that
+/// returns nothing visits each key only once, so neither is limited.
 pub fn limits(kind: &Kind) -> Option<Limits> {
     let is_limited = match kind {
         Kind::Txn(_) => true,
@@ -30,10 +34,10 @@ pub fn limits(kind: &Kind) -> Option<Limits> {
     is_limited.then_some(LIMITS)
 }
 
-/// The keys and bytes that a request may still visit and read.
+/// The number of keys and bytes that a request may still visit and read.
 ///
-/// Invariant: the costs of a command depend only on the log. What differs between members, such as versions that some
-/// of them have removed after a compaction, costs nothing.
+/// Invariant: the cost of a command depends only on the log. State that differs between members,
+/// such as versions that only some have removed after a compaction, is never charged.
 pub struct Budget {
     /// The number of keys left; `None` without a limit.
     keys: Option<Cell<u64>>,
@@ -41,7 +45,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Creates the budget of a request with these limits. `None` stands for no limits.
+    /// Creates a budget from `limits`. `None` means unlimited.
     pub fn new(limits: Option<Limits>) -> Self {
         Self {
             keys: limits.map(|limit| Cell::new(limit.keys)),
@@ -49,32 +53,36 @@ impl Budget {
         }
     }
 
-    /// Pays for a walk through a range, or for a visit of a single key. Keys whose deletion is `compacted` cost nothing.
+    /// Charges for scanning a range or visiting a single key. Keys whose deletion is at or before
+    /// `compacted` are free.
     ///
     /// # Errors
-    /// If the request may not visit so many keys.
+    ///
+    /// Returns an error if the key limit is exceeded.
     pub fn walk(&self, index: &Index, range: KeyRange<'_>, compacted: i64) -> Result<(), Refusal> {
         let Some(left) = &self.keys else {
             return Ok(());
         };
-        // Whoever has too little left needn't know by how much.
+        // Stop counting as soon as the limit is exceeded.
         let keys = index.count(range, compacted, left.get().saturating_add(1));
         let more = if range.end.is_empty() { 0 } else { RANGE_KEYS };
         spend(&self.keys, keys + more)
     }
 
-    /// Pays for keys that are kept until they are sorted and read.
+    /// Charges for keys that are held in memory until they are sorted and read.
     ///
     /// # Errors
-    /// If the request may not read so much.
+    ///
+    /// Returns an error if the byte limit is exceeded.
     pub fn keep(&self, keys: usize) -> Result<(), Refusal> {
         spend(&self.bytes, KEY_BYTES * keys as u64)
     }
 
-    /// Pays for reading the record of a version that is kept.
+    /// Charges for reading the record of a selected version.
     ///
     /// # Errors
-    /// If the request may not read so much.
+    ///
+    /// Returns an error if the byte limit is exceeded.
     pub fn read(&self, version: &Version) -> Result<(), Refusal> {
         spend(&self.bytes, version.bytes.into())
     }

@@ -1,4 +1,4 @@
-//! Checks that refuse a request before anything is read or proposed. They depend on the request alone.
+//! Stateless request validation, performed before anything is read or proposed.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -11,10 +11,11 @@ use little_raft_api::etcdserverpb::{
 use super::error::Refusal;
 use crate::command::command::Kind;
 
-/// Checks a range request.
+/// Validates a range request.
 ///
 /// # Errors
-/// If the key is missing, or a sort option is unknown.
+///
+/// Returns an error if the key is empty or a sort option is invalid.
 pub fn range(request: &RangeRequest) -> Result<(), Refusal> {
     if request.key.is_empty() {
         return Err(Refusal::EmptyKey);
@@ -28,11 +29,12 @@ pub fn range(request: &RangeRequest) -> Result<(), Refusal> {
     }
 }
 
-/// Checks a request for a range in pieces. They come without filters, and in the order of keys, or in the usual order of another
-/// target.
+/// Validates a streaming range request. Streaming supports no filters, and only key order or the
+/// default order of another sort target.
 ///
 /// # Errors
-/// The same as those of [`range`], and if the request wants another order, or a filter.
+///
+/// Fails like [`range`], and also if the request has a filter or an unsupported order.
 pub fn range_stream(request: &RangeRequest) -> Result<(), Refusal> {
     range(request)?;
     let is_by_key = request.sort_target == SortTarget::Key as i32;
@@ -56,10 +58,12 @@ pub fn range_stream(request: &RangeRequest) -> Result<(), Refusal> {
     }
 }
 
-/// Checks a put.
+/// Validates a put.
 ///
 /// # Errors
-/// If the key is missing, or the request has a value or lease that it says to ignore.
+///
+/// Returns an error if the key is empty, or if a value or lease is set together with the
+/// corresponding ignore flag.
 pub fn put(request: &PutRequest) -> Result<(), Refusal> {
     if request.key.is_empty() {
         return Err(Refusal::EmptyKey);
@@ -73,10 +77,11 @@ pub fn put(request: &PutRequest) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks a deletion.
+/// Validates a deletion.
 ///
 /// # Errors
-/// If the key is missing.
+///
+/// Returns an error if the key is empty.
 pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), Refusal> {
     if request.key.is_empty() {
         Err(Refusal::EmptyKey)
@@ -85,11 +90,13 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), Refusal> {
     }
 }
 
-/// Checks a transaction and everything that is nested in it. Each of its lists may have `ops_max` operations. A nested
-/// transaction may use only what its parent leaves.
+/// Validates a transaction recursively. Each of its lists may have up to `ops_max` operations, and
+/// a nested transaction may use only what remains of its parent's limit.
 ///
 /// # Errors
-/// If it is too large, one of its parts is refused, or it could write a key twice.
+///
+/// Returns an error if the transaction is too large, contains an invalid operation, or could write
+/// a key twice.
 pub fn txn(request: &TxnRequest, ops_max: usize) -> Result<(), Refusal> {
     txn_parts(request, ops_max)?;
     Writes::of(&request.success)?;
@@ -127,8 +134,8 @@ struct Writes<'a> {
 }
 
 impl<'a> Writes<'a> {
-    /// Collects the writes of a branch. Nested branches are checked before the puts of this one, as in etcd: the
-    /// order decides whether a request is refused.
+    /// Collects the writes of a branch. As in etcd, nested transactions are checked before this
+    /// branch's puts; the order affects whether a request is rejected.
     fn of(ops: &'a [RequestOp]) -> Result<Self, Refusal> {
         let mut writes = Self::default();
         for op in ops {
@@ -172,11 +179,12 @@ impl<'a> Writes<'a> {
     }
 }
 
-/// The keys that are deleted. Lookups are fast, because a transaction may delete and put tens of thousands of keys.
+/// A set of deleted keys and ranges. Lookups must be fast, because a transaction may delete and put
+/// tens of thousands of keys.
 #[derive(Default)]
 struct Deletes<'a> {
     keys: HashSet<&'a [u8]>,
-    /// The start and end of each range. Invariant: no two ranges touch.
+    /// The start and end of each range. Invariant: ranges neither overlap nor touch.
     ranges: BTreeMap<&'a [u8], &'a [u8]>,
 }
 
@@ -184,7 +192,7 @@ impl<'a> Deletes<'a> {
     fn add(&mut self, key: &'a [u8], end: &'a [u8]) {
         match end {
             [] => drop(self.keys.insert(key)),
-            // This range goes to the end of all keys. etcd's check ignores puts in it.
+            // This range is unbounded. etcd's check ignores puts within it.
             [0] => {}
             _ if key < end => self.add_range(key, end),
             _ => {}
@@ -214,13 +222,13 @@ impl<'a> Deletes<'a> {
     }
 }
 
-/// Checks whether a transaction only reads, so that it needn't go through the log.
+/// Returns whether a transaction is read-only and can therefore bypass the log.
 pub fn reads_only(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure);
     ops.all(|op| matches!(op.request, Some(Request::RequestRange(_))))
 }
 
-/// Checks whether a transaction of reads may be answered from this replica's own state, however old.
+/// Returns whether a read-only transaction may be served from local, possibly stale state.
 pub fn serializable(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure);
     ops.all(|op| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable))
@@ -228,12 +236,13 @@ pub fn serializable(request: &TxnRequest) -> bool {
 
 const RECORD_OVERHEAD_BYTES: u64 = 256;
 
-/// Returns the bytes that a put may add to the store, by etcd's estimate.
+/// Returns etcd's estimate of the bytes that a put adds to the store.
 pub fn put_cost(request: &PutRequest) -> u64 {
     RECORD_OVERHEAD_BYTES + (request.key.len() + request.value.len()) as u64
 }
 
-/// Returns the most bytes that a transaction may add; 0 if it only reads and deletes.
+/// Returns the maximum number of bytes that a transaction may add, or 0 if it only reads and
+/// deletes.
 pub fn txn_cost(request: &TxnRequest) -> u64 {
     let branch = |ops: &[RequestOp]| ops.iter().map(op_cost).sum::<u64>();
     branch(&request.success).max(branch(&request.failure))
@@ -247,7 +256,7 @@ fn op_cost(op: &RequestOp) -> u64 {
     }
 }
 
-/// Returns the keys whose values a command may write again, without having them itself.
+/// Returns the keys whose existing values a command may rewrite because of `ignore_value`.
 pub fn keys_of_kept_values(command: &Kind) -> Vec<&[u8]> {
     match command {
         Kind::Put(put) if put.ignore_value => vec![&put.key],

@@ -1,4 +1,5 @@
-//! The store's file: a redb database with a table of records by revision, and a table with the position of the store.
+//! The store file: a redb database with a table of records keyed by revision and a table of
+//! metadata.
 
 use std::cell::Cell;
 use std::fs;
@@ -26,20 +27,20 @@ use crate::data_dir;
 const RECORDS: TableDefinition<'_, (i64, u32), &[u8]> = TableDefinition::new("records");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const POINT: &str = "point";
-/// The first versions had only the members' attributes in it.
+/// The key has this name because early versions stored only member attributes under it.
 const REGISTRY: &str = "attributes";
 const SUM: &str = "sum";
-/// The size of redb's cache. redb's default is 1 GiB, too much for three replicas on a laptop.
+/// The size of redb's cache. The default of 1 GiB is too much for three members on a laptop.
 pub const CACHE_BYTES: usize = 128 << 20;
 
 /// The database file.
 #[derive(Debug)]
 pub struct Disk {
-    /// It changes when a smaller or a received file takes the place of this one.
+    /// Replaced when a defragmented or received file is swapped in.
     database: RwLock<Arc<Contained<Database>>>,
-    /// While a snapshot takes the place of all records: the file as it was before.
+    /// The view that readers use while a snapshot is replacing all records.
     before: Mutex<Option<Contained<ReadTransaction>>>,
-    /// Is locked for as long.
+    /// Held for the duration of that replacement.
     exchange: Mutex<()>,
     space: Space,
     health: Arc<Health>,
@@ -48,12 +49,12 @@ pub struct Disk {
 /// A consistent view of the file.
 pub struct DiskView {
     records: Contained<ReadOnlyTable<(i64, u32), &'static [u8]>>,
-    /// redb lets nobody read a closed file, so this keeps it open.
+    /// Keeps the database open, because redb cannot read from a closed file.
     _database: Arc<Contained<Database>>,
     health: Arc<Health>,
 }
 
-/// All records have been replaced. Readers see the file as it was before until this is dropped.
+/// A guard for a replacement of all records. Readers see the old records until it is dropped.
 pub struct Exchange<'a> {
     disk: &'a Disk,
     _turn: MutexGuard<'a, ()>,
@@ -65,17 +66,17 @@ impl Drop for Exchange<'_> {
     }
 }
 
-/// Changes that take effect together, or not at all.
+/// An atomic write transaction.
 pub struct DiskWrite {
     transaction: Contained<WriteTransaction>,
-    /// The sum of all records after these changes.
+    /// The checksum of all records after these changes.
     sum: Cell<Sum>,
     _database: Arc<Contained<Database>>,
     health: Arc<Health>,
 }
 
-/// Opens the database, or creates it. A new file gets its name when it is complete: a file that a crash left half
-/// made would look damaged.
+/// Opens or creates the database. A new file is renamed into place only when complete, because a
+/// file left half-initialized by a crash would look corrupt.
 fn open_or_make(builder: &redb::Builder, path: &Path) -> Result<Database, DatabaseError> {
     if path.exists() {
         data_dir::keep_name(path)?;
@@ -85,7 +86,7 @@ fn open_or_make(builder: &redb::Builder, path: &Path) -> Result<Database, Databa
     let file = data_dir::private().open(&half_made)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}
-        // Another process creates the store at this moment, or has just renamed the file.
+        // Another process is creating the store or has just renamed the file.
         Err(Errno::WOULDBLOCK) => return Err(DatabaseError::DatabaseAlreadyOpen),
         Err(error) => return Err(io::Error::from(error).into()),
     }
@@ -99,29 +100,33 @@ fn open_or_make(builder: &redb::Builder, path: &Path) -> Result<Database, Databa
 }
 
 impl Disk {
-    /// Opens the database, or creates an empty one. The records are checked by whoever reads them next:
-    /// [`check`](Self::check) has to follow.
+    /// Opens the database, or creates an empty one. The caller must then read the records and call
+    /// [`check`](Self::check).
     ///
     /// # Errors
-    /// If it is in use, damaged, or of a newer format, or the disk refuses.
+    ///
+    /// Returns an error if the file is in use, is corrupt or has a newer format, or on an I/O
+    /// error.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         Self::open_in(Space::around(path), path)
     }
 
-    /// Does the same with this description of the free space around the file.
+    /// Opens the database, using `space` to track free disk space.
     ///
     /// # Errors
-    /// The same as those of [`open`](Self::open).
+    ///
+    /// Fails like [`open`](Self::open).
     pub fn open_in(space: Space, path: &Path) -> Result<Self, StoreError> {
         Self::with(path, space, CACHE_BYTES, |builder| {
             open_or_make(builder, path)
         })
     }
 
-    /// Opens the database in `backend`, or creates an empty one there. Error messages name it `path`.
+    /// Opens or creates the database in `backend`. `path` is used in error messages.
     ///
     /// # Errors
-    /// The same as those of [`open`](Self::open).
+    ///
+    /// Fails like [`open`](Self::open).
     pub fn on(
         path: &Path,
         backend: impl StorageBackend,
@@ -176,10 +181,11 @@ impl Disk {
         })
     }
 
-    /// Returns the position that the file has reached.
+    /// Returns the checkpoint stored in the file.
     ///
     /// # Errors
-    /// If it can't be read, is damaged or of a newer format.
+    ///
+    /// Returns an error if it is unreadable, is corrupt or has a newer format.
     pub fn point(&self) -> Result<Point, StoreError> {
         let Some(stored) = self.read_meta(POINT)? else {
             return Ok(Point::default());
@@ -188,7 +194,7 @@ impl Disk {
         if let Some(stored) = self.read_meta(REGISTRY)? {
             let registry = Registry::decode(&stored);
             point.registry =
-                registry.ok_or_else(|| self.wrong_checksum("of members and leases"))?;
+                registry.ok_or_else(|| self.wrong_checksum("members and leases"))?;
         }
         Ok(point)
     }
@@ -201,13 +207,13 @@ impl Disk {
                 known: FORMAT,
             }),
             _ => {
-                Point::decode(stored).ok_or_else(|| self.wrong_checksum("of how far the store is"))
+                Point::decode(stored).ok_or_else(|| self.wrong_checksum("applied position"))
             }
         }
     }
 
     fn wrong_checksum(&self, record: &str) -> StoreError {
-        let text = format!("its record {record} has a wrong checksum");
+        let text = format!("checksum mismatch in the {record} record");
         self.health.damaged(text)
     }
 
@@ -218,11 +224,12 @@ impl Disk {
         })
     }
 
-    /// Checks that no record is missing, and that none is too many. redb could do that, too, by the checksums of its pages,
-    /// but would read the whole file twice for it.
+    /// Checks that no records are missing or extraneous. redb's page checksums could detect that
+    /// too, but only by reading the whole file twice.
     ///
     /// # Errors
-    /// If the records that were found aren't those that were written, or the disk refuses.
+    ///
+    /// Returns an error if `found` does not match the stored checksum, or on an I/O error.
     pub fn check(&self, found: Sum) -> Result<(), StoreError> {
         match self.read_meta(SUM)? {
             Some(written) if Sum::decode(&written) == Some(found) => Ok(()),
@@ -235,10 +242,12 @@ impl Disk {
         }
     }
 
-    /// Returns a view of the file as it is now, or as it was before an [exchange](Self::exchange) that is under way.
+    /// Returns a view of the current contents, or of the old contents while an
+    /// [exchange](Self::exchange) is in progress.
     ///
     /// # Errors
-    /// If the disk refuses, or the store has failed.
+    ///
+    /// Returns an error if the store has failed, or on an I/O error.
     pub fn view(&self) -> Result<DiskView, StoreError> {
         let database = self.database();
         let before = self.before();
@@ -262,11 +271,13 @@ impl Disk {
         self.exchange.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes changes durable that replace all records, together with `point`. This can take long, and readers don't wait for it:
-    /// they see the old records until the result is dropped. Nothing else is written until then.
+    /// Durably commits a write that replaces all records, together with `point`. This can be slow,
+    /// so readers are not blocked: they see the old records until the returned guard is dropped.
+    /// Other writes wait until then.
     ///
     /// # Errors
-    /// If the disk refuses; then nothing has changed.
+    ///
+    /// On an I/O error, returns the error and leaves the file unchanged.
     pub fn exchange(&self, write: DiskWrite, point: &Point) -> Result<Exchange<'_>, StoreError> {
         let _turn = self.turn();
         let database = self.database();
@@ -277,15 +288,16 @@ impl Disk {
         Ok(exchange)
     }
 
-    /// Begins changes. Waits for those under way.
+    /// Begins a write transaction, waiting for any that is in progress.
     ///
     /// # Errors
-    /// If the store has failed.
+    ///
+    /// Returns an error if the store has failed.
     pub fn write(&self) -> Result<DiskWrite, StoreError> {
         loop {
             let database = self.database();
             let write = self.write_to(&database)?;
-            // Another file may have taken the place of this one while this has waited.
+            // The file may have been replaced while this call was waiting.
             if Arc::ptr_eq(&database, &self.database()) {
                 drop(self.turn());
                 return Ok(write);
@@ -296,10 +308,11 @@ impl Disk {
     fn write_to(&self, database: &Arc<Contained<Database>>) -> Result<DiskWrite, StoreError> {
         let (transaction, sum) = self.health.attempt("write", || {
             let mut transaction = database.begin_write()?;
-            // Without this, redb would take damage to the newest commit for an unfinished write, and undo that commit.
+            // Without two-phase commit, redb would mistake corruption in the latest commit for a
+            // torn write and roll it back.
             transaction.set_two_phase_commit(true);
-            // With each commit, redb writes down which pages are free. Otherwise it would find that out after a crash, and
-            // read the whole file twice.
+            // Persist the free page list with each commit. Otherwise, redb would read the whole
+            // file twice after a crash to rebuild it.
             transaction.set_quick_repair(true);
             let sum = sum_in(&transaction)?;
             Ok((transaction, sum))
@@ -312,10 +325,13 @@ impl Disk {
         })
     }
 
-    /// Lets the file of another disk, which is at `from`, take the place of this one. Open views keep the old file.
+    /// Replaces this file with the file of `by`, which is located at `from`. Open views keep using
+    /// the old file.
     ///
     /// # Errors
-    /// If the new file can't get the name of the old one. The store has failed if that name may not survive a crash.
+    ///
+    /// Returns an error if the rename fails. If the rename cannot be made durable, the store is
+    /// also marked as failed.
     pub fn replace(&self, by: &Self, from: &Path) -> Result<(), StoreError> {
         let path = &self.health.path;
         let failed = |error: io::Error| StoreError::of(path, "replace", redb::Error::Io(error));
@@ -334,7 +350,7 @@ impl Disk {
         std::fs::metadata(&self.health.path).map_or(0, |metadata| metadata.len())
     }
 
-    /// Returns the free space around the file.
+    /// Returns the free space tracker of the file's disk.
     pub fn space(&self) -> &Space {
         &self.space
     }
@@ -348,10 +364,11 @@ fn sum_in(transaction: &WriteTransaction) -> Result<Sum, redb::Error> {
 }
 
 impl DiskView {
-    /// Returns a record that must exist.
+    /// Reads a record that must exist.
     ///
     /// # Errors
-    /// If the record is missing or damaged, or the disk refuses.
+    ///
+    /// Returns an error if the record is missing or corrupt, or on an I/O error.
     pub fn record(&self, revision: Revision) -> Result<Record, StoreError> {
         let stored = self.health.attempt("read", || {
             let stored = self.records.get((revision.main, revision.sub))?;
@@ -363,18 +380,20 @@ impl DiskView {
         }
     }
 
-    /// Returns all records, oldest first, and checks each.
+    /// Iterates over all records, oldest first, verifying each.
     ///
     /// # Errors
-    /// If the disk refuses.
+    ///
+    /// Returns an error if the file cannot be read.
     pub fn records(&self) -> Result<Records<'_>, StoreError> {
         self.records_from(Revision::default())
     }
 
-    /// Returns the records from a revision on, oldest first, and checks each.
+    /// Iterates over the records starting at `revision`, verifying each.
     ///
     /// # Errors
-    /// If the disk refuses.
+    ///
+    /// Returns an error if the file cannot be read.
     pub fn records_from(&self, revision: Revision) -> Result<Records<'_>, StoreError> {
         let range = self.health.attempt("read", || {
             let first = (revision.main, revision.sub);
@@ -389,7 +408,7 @@ impl DiskView {
     }
 }
 
-/// The iterator of [`DiskView::records`]. No record follows an error.
+/// The iterator returned by [`DiskView::records`]. It yields no records after an error.
 pub struct Records<'a> {
     range: Range<'a, (i64, u32), &'static [u8]>,
     newest: Revision,
@@ -398,7 +417,7 @@ pub struct Records<'a> {
 }
 
 impl Records<'_> {
-    /// Returns the sum of the records so far.
+    /// Returns the checksum of the records read so far.
     pub fn seen(&self) -> Sum {
         self.sum
     }
@@ -419,9 +438,9 @@ impl Records<'_> {
             return Ok(None);
         };
         let record = record.ok_or_else(|| wrong_checksum(self.health, revision))?;
-        // When redb changes a damaged page, it gives the page a correct checksum. So the order is checked too.
+        // redb gives a corrupt page a valid checksum when it rewrites it, so check the order too.
         if revision <= self.newest {
-            let text = format!("the record of revision {revision} is in the wrong place");
+            let text = format!("the record of revision {revision} is out of order");
             return Err(self.health.damaged(text));
         }
         self.newest = revision;
@@ -439,7 +458,7 @@ impl Iterator for Records<'_> {
 
 fn wrong_checksum(health: &Health, revision: Revision) -> StoreError {
     health.damaged(format!(
-        "the record of revision {revision} has a wrong checksum"
+        "checksum mismatch in the record of revision {revision}"
     ))
 }
 
@@ -448,7 +467,7 @@ fn missing(health: &Health, revision: Revision) -> StoreError {
 }
 
 impl DiskWrite {
-    /// Returns the sum of all records after the changes so far.
+    /// Returns the checksum of all records, including the changes so far.
     pub fn sum(&self) -> Sum {
         self.sum.get()
     }
@@ -472,7 +491,8 @@ impl DiskWrite {
     /// Removes every record.
     ///
     /// # Errors
-    /// If the disk refuses.
+    ///
+    /// Returns an error if the write fails.
     pub fn clear(&self) -> Result<(), StoreError> {
         self.change(|transaction| {
             transaction.delete_table(RECORDS)?;
@@ -482,10 +502,11 @@ impl DiskWrite {
         })
     }
 
-    /// Adds records.
+    /// Inserts records.
     ///
     /// # Errors
-    /// If the disk refuses.
+    ///
+    /// Returns an error if the write fails.
     pub fn insert<'a>(
         &self,
         records: impl IntoIterator<Item = &'a (Revision, Record)>,
@@ -509,7 +530,8 @@ impl DiskWrite {
     /// Removes records, which must exist.
     ///
     /// # Errors
-    /// If a record is missing, or the disk refuses.
+    ///
+    /// Returns an error if a record is missing or the write fails.
     pub fn remove(&self, revisions: &[Revision]) -> Result<(), StoreError> {
         let lost = self.change(|transaction| {
             let mut table = transaction.open_table(RECORDS)?;
@@ -526,10 +548,11 @@ impl DiskWrite {
         lost.map_or(Ok(()), |revision| Err(missing(&self.health, revision)))
     }
 
-    /// Makes the changes durable, together with the position `point` that the store reaches with them.
+    /// Durably commits the changes together with the new checkpoint `point`.
     ///
     /// # Errors
-    /// If the disk refuses; then nothing has changed.
+    ///
+    /// On an I/O error, returns the error and leaves the file unchanged.
     pub fn commit(self, point: &Point) -> Result<(), StoreError> {
         self.change(|transaction| {
             let mut meta = transaction.open_table(META)?;
@@ -540,10 +563,11 @@ impl DiskWrite {
         self.finish()
     }
 
-    /// Lets the changes take effect. They become durable with the next changes that do.
+    /// Commits the changes without syncing. They become durable with the next durable commit.
     ///
     /// # Errors
-    /// If the disk refuses; then nothing has changed.
+    ///
+    /// On an I/O error, returns the error and leaves the file unchanged.
     pub fn finish_without_flush(mut self) -> Result<(), StoreError> {
         let transaction = &mut self.transaction;
         let unflushed = || Ok(transaction.set_durability(Durability::None)?);
@@ -551,10 +575,11 @@ impl DiskWrite {
         self.finish()
     }
 
-    /// Makes the changes durable. The position stays as it is.
+    /// Durably commits the changes without updating the checkpoint.
     ///
     /// # Errors
-    /// If the disk refuses; then nothing has changed.
+    ///
+    /// On an I/O error, returns the error and leaves the file unchanged.
     pub fn finish(self) -> Result<(), StoreError> {
         self.change(|transaction| {
             let mut meta = transaction.open_table(META)?;

@@ -1,4 +1,5 @@
-//! Errors of the store, in etcd's words: clients match their codes and texts.
+//! Store errors. Request errors are worded as in etcd, because clients match on their codes and
+//! messages.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,29 +10,30 @@ use little_raft::raw::Position;
 use super::rights::AuthRefusal;
 use crate::data_dir;
 
-/// The error of a refused request, which has changed nothing.
+/// The reason why a request was rejected. A rejected request has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The key is missing.
+    /// The key is empty.
     #[error("etcdserver: key is not provided")]
     EmptyKey,
-    /// A put keeps the value or lease of a key that doesn't exist, or an operation of a transaction is empty.
+    /// A put preserves the value or lease of a key that does not exist, or a transaction contains
+    /// an empty operation.
     #[error("etcdserver: key not found")]
     KeyNotFound,
-    /// The request has `ignore_value`, and also a value.
+    /// The request sets both `ignore_value` and a value.
     #[error("etcdserver: value is provided")]
     ValueProvided,
-    /// The request has `ignore_lease`, and also a lease.
+    /// The request sets both `ignore_lease` and a lease.
     #[error("etcdserver: lease is provided")]
     LeaseProvided,
     /// The lease doesn't exist.
     #[error("etcdserver: requested lease not found")]
     LeaseNotFound,
-    /// There is a lease with this id.
+    /// A lease with this ID already exists.
     #[error("etcdserver: lease already exists")]
     LeaseExists,
-    /// The time to live is longer than allowed.
+    /// The TTL exceeds the maximum.
     #[error("etcdserver: too large lease TTL")]
     TtlTooLarge,
     /// The transaction has more operations than allowed.
@@ -43,31 +45,31 @@ pub enum Refusal {
     /// The sort order or target is unknown.
     #[error("etcdserver: invalid sort option")]
     InvalidSortOption,
-    /// A range in pieces comes only in the order of keys.
+    /// A streaming range does not support this sort order.
     #[error("RangeStream does not support custom sort orders")]
     StreamOrder,
-    /// A range in pieces can't be filtered.
+    /// A streaming range does not support filters.
     #[error("RangeStream does not support revision filters")]
     StreamFilter,
-    /// The command is larger than the log allows.
+    /// The command exceeds the request size limit.
     #[error("etcdserver: request is too large")]
     TooLarge,
-    /// The request visits more keys, or reads more bytes, than a transaction may.
+    /// The request exceeds the limit on visited keys or read bytes.
     #[error("etcdserver: request reads too many keys or bytes")]
     ReadsTooMuch,
-    /// The revision to read or compact is compacted already.
+    /// The requested revision has been compacted.
     #[error("etcdserver: mvcc: required revision has been compacted")]
     Compacted,
-    /// The revision to read or compact is in the future.
+    /// The requested revision is in the future.
     #[error("etcdserver: mvcc: required revision is a future revision")]
     FutureRevision,
-    /// The quota is used up.
+    /// The storage quota is exhausted.
     #[error("etcdserver: mvcc: database space exceeded")]
     NoSpace,
-    /// It is about users and roles, or the caller has no right to it.
+    /// An authentication, authorization or user management error.
     #[error(transparent)]
     Auth(#[from] AuthRefusal),
-    /// The store has failed; its [`StoreError`] says why.
+    /// The store has failed. Its [`StoreError`] gives the cause.
     #[error("etcdserver: corrupt cluster")]
     Corrupt,
 }
@@ -78,57 +80,59 @@ impl From<StoreError> for Refusal {
     }
 }
 
-/// The error after which a store can't continue.
+/// A fatal store error.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// Another process uses the store.
-    #[error("the store {path} is in use by another process; stop that one first")]
+    /// Another process has the store open.
+    #[error("the store {path} is in use by another process; stop that process first")]
     InUse {
         /// The file.
         path: PathBuf,
     },
-    /// The content of the file is not what was written.
+    /// The file is corrupt.
     #[error(
-        "the store {path} is damaged: {what}; while a majority of the others is up, it heals by itself, or else remove this member \
-         from its cluster, move its data directory aside and add it anew; otherwise keep all \
-         directories, and recover the cluster or restore a backup"
+        "the store {path} is corrupt: {what}; if a majority of the other members is up, \
+         self-healing repairs it, or you can remove this member, move its data directory aside \
+         and add it again; otherwise, keep all data directories and recover the cluster or \
+         restore a backup"
     )]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// The damage.
+        /// A description of the corruption.
         what: String,
     },
     /// The file was written by a newer version.
     #[error(
-        "the store {path} has format {found}, and this version reads up to {known}; start a newer version"
+        "the store {path} has format {found}, but this version supports formats up to {known}; \
+         upgrade to a newer version"
     )]
     NewerFormat {
         /// The file.
         path: PathBuf,
-        /// The format found.
+        /// The file's format version.
         found: u32,
-        /// The newest format that this version knows.
+        /// The latest format version that is supported.
         known: u32,
     },
-    /// The log has a command that this version doesn't know. A newer leader may have proposed it. Without it this
-    /// replica would diverge.
+    /// The log contains an unknown command, possibly proposed by a newer version. Skipping it would
+    /// make this replica diverge.
     #[error(
-        "the log's entry {position} holds no command that this version knows; start a newer version"
+        "log entry {position} contains an unknown command; upgrade to a newer version"
     )]
     UnknownCommand {
         /// The position of the entry.
         position: Position,
     },
-    /// The disk or the operating system refused.
-    #[error("can't {action} the store {path}: {source}; {}", remedy(source))]
+    /// An I/O operation failed.
+    #[error("cannot {action} the store {path}: {source}; {}", remedy(source))]
     Io {
         /// The action that failed.
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// The error of redb.
+        /// The underlying redb error.
         source: Arc<redb::Error>,
     },
 }
@@ -140,35 +144,36 @@ fn remedy(refused: &redb::Error) -> &'static str {
     }
 }
 
-/// The error of a file that can't be made smaller. The store goes on with the file as it is.
+/// An error from defragmenting the file. The store continues with the existing file.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShrinkError {
-    /// The disk has too little space for the new file.
+    /// There is not enough disk space for the new file.
     #[error(
-        "the disk has too little space for a smaller copy of the store's file; make room and try again"
+        "not enough disk space to defragment the store; free up space and try again"
     )]
     NoRoom,
-    /// The new file can't be written.
+    /// The new file cannot be written.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 impl StoreError {
-    /// Describes the corruption, without advice, if this error is about corruption.
+    /// Describes the corruption without any hint, or returns `None` for other errors.
     pub fn corruption(&self) -> Option<String> {
         let Self::Damaged { path, what } = self else {
             return None;
         };
-        Some(format!("the store {} is damaged: {what}", path.display()))
+        Some(format!("the store {} is corrupt: {what}", path.display()))
     }
 
-    /// Converts redb's `error` about the store in `path`.
+    /// Converts a redb error for the store at `path`.
     pub(super) fn of(path: &Path, action: &'static str, error: redb::Error) -> Self {
         let path = path.to_owned();
         let what = match error {
             redb::Error::DatabaseAlreadyOpen => return Self::InUse { path },
-            // redb reports a file that isn't a database, or was cut, as an error of this kind.
+            // redb reports a truncated file, or one that is not a database, as an I/O error of this
+            // kind.
             redb::Error::Io(error) if is_about_content(&error) => error.to_string(),
             redb::Error::Corrupted(what) => what,
             // The store creates its tables with the file, and never changes their types.
@@ -177,7 +182,8 @@ impl StoreError {
             | redb::Error::TableIsMultimap(_)
             | redb::Error::TypeDefinitionChanged { .. }
             | redb::Error::UpgradeRequired(_) => error.to_string(),
-            // Corruption makes the member discard its store, so unknown errors do not count as such.
+            // Corruption makes the member discard its store, so unknown errors are not treated as
+            // corruption.
             error => {
                 let source = Arc::new(error);
                 return Self::Io {
@@ -189,7 +195,7 @@ impl StoreError {
         };
         Self::Damaged {
             path,
-            what: format!("it is not as it was written ({what})"),
+            what: format!("invalid file contents ({what})"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The store's writes as events, for watches.
+//! Reads the store's history as watch events.
 
 use bytes::Bytes;
 use little_raft_api::mvccpb::Event;
@@ -12,33 +12,35 @@ use super::range::Found;
 use super::record::{Record, Revision};
 use super::state::State;
 
-/// A page has at most so many bytes, with what the keys were before. Only a single revision may have more.
+/// The maximum size of a batch of events, including previous values. Only a batch with a single
+/// revision may be larger.
 const PAGE_BYTES: usize = 32 << 10;
-/// A page ends after so many records, wanted or not.
+/// The maximum number of records scanned per batch, whether or not they match.
 const PAGE_RECORDS: usize = 10_000;
 
-/// The most keys and versions that are looked up in the index for one page.
+/// The maximum number of keys and versions looked up in the index per batch.
 const LOOKED_UP_MAX: i64 = 1000;
-/// The most of them that are read at once, without a change of threads.
+/// The maximum number of keys and versions that are read inline, without moving to a blocking
+/// thread.
 const SHORT_MAX: i64 = 100;
 
-/// The events that a watch wants.
+/// The filter that selects a watch's events.
 #[derive(Clone, Debug)]
 pub struct Wanted {
     /// The first key.
     pub key: Bytes,
     /// The end of the range, in etcd's notation.
     pub range_end: Bytes,
-    /// Whether puts are wanted.
+    /// Whether to include puts.
     pub puts: bool,
-    /// Whether deletions are wanted.
+    /// Whether to include deletions.
     pub deletions: bool,
-    /// Whether events say what the key was before.
+    /// Whether events include the key's previous value.
     pub prev_kv: bool,
 }
 
 impl Wanted {
-    /// Returns a wish for every event.
+    /// Returns a filter that matches every event.
     pub fn all() -> Self {
         let zero = Bytes::from_static(&[0]);
         Self {
@@ -47,7 +49,7 @@ impl Wanted {
         }
     }
 
-    /// Returns a wish for every event of one key.
+    /// Returns a filter that matches every event of one key.
     pub fn key(key: Bytes) -> Self {
         Self {
             key,
@@ -74,22 +76,23 @@ impl Wanted {
     }
 }
 
-/// The wanted events of some revisions, oldest first. Each revision is whole.
+/// The matching events from a range of revisions, oldest first. A revision is never split across
+/// batches.
 #[derive(Debug, Default)]
 pub struct Events {
     /// The events.
     pub events: Vec<Event>,
-    /// The last revision that was looked at. It may be one before the first that was asked for.
+    /// The last revision scanned. It may be one less than the requested start revision.
     pub upto: i64,
-    /// The bytes of the next revision, if it is larger than a page and was left out for that reason; else 0.
+    /// The size of the next revision if it was omitted for exceeding the batch size, otherwise 0.
     pub left_out_bytes: usize,
 }
 
-/// A record that a watch wants.
+/// A record that matches a filter.
 struct Written {
     revision: Revision,
     record: Record,
-    /// What the key was before, if that is wanted and not compacted.
+    /// The key's previous version, if requested and not compacted.
     previous: Option<Found>,
 }
 
@@ -98,7 +101,7 @@ impl Written {
         self.record.bytes() + self.previous.as_ref().map_or(0, Found::bytes)
     }
 
-    /// Reads what the key was before from `view`.
+    /// Converts the record to an event, reading the previous value from `view`.
     fn event(self, view: Option<&DiskView>) -> Result<Event, StoreError> {
         let previous = self.previous.zip(view);
         let prev_kv = previous.map(|(found, view)| found.key_value(false, view));
@@ -111,13 +114,14 @@ impl Written {
 }
 
 impl Reader {
-    /// Returns the newest revision, and each one after it.
+    /// Subscribes to the latest committed revision.
     pub fn revisions(&self) -> watch::Receiver<i64> {
         self.shared.newest.subscribe()
     }
 
-    /// Returns whether reading the next events takes no time, since they are few or in memory. On a busy machine, a change of
-    /// threads takes far longer, and a client with hundreds of watches would need one for each.
+    /// Returns whether the next events are cheap to read, because they are few or in memory. On a
+    /// busy host, moving to a blocking thread costs far more than such a read, and a client with
+    /// hundreds of watches would pay that for each one.
     pub fn is_short(&self, wanted: &Wanted, from: i64) -> bool {
         let state = self.shared.read();
         let bytes = |found: &[Version]| found.iter().map(|version| version.bytes as usize).sum::<usize>();
@@ -125,11 +129,12 @@ impl Reader {
         state.durable.revision < from || look_up(&state, wanted, from, SHORT_MAX).is_some_and(few)
     }
 
-    /// Reads the next page of events, from revision `from` on. Leaves out a first revision that is larger than a page,
-    /// unless `may_be_large` is set.
+    /// Reads the next batch of events, starting at revision `from`. If the first revision alone
+    /// exceeds the batch size, it is omitted unless `may_be_large` is set.
     ///
     /// # Errors
-    /// If `from` is compacted, or the stored data is damaged.
+    ///
+    /// Returns an error if `from` has been compacted or the store is corrupt.
     pub fn events(
         &self,
         wanted: &Wanted,
@@ -152,7 +157,7 @@ impl Reader {
         })
     }
 
-    /// Returns about a page of wanted records, and the last revision that was looked at.
+    /// Returns roughly one batch of matching records, and the last revision scanned.
     fn written(&self, wanted: &Wanted, from: i64) -> Result<(Vec<Written>, i64), Refusal> {
         let state = self.shared.read();
         if from < state.committed.compacted {
@@ -164,7 +169,8 @@ impl Reader {
                 let record = state.recent(version.revision())?;
                 Some(Ok((version.revision(), record.clone())))
             };
-            // A thousand watches that hear of one write don't open the file a thousand times.
+            // Serve from memory, so that a write seen by a thousand watches does not open the file
+            // a thousand times.
             if let Some(records) = versions.iter().map(in_memory).collect::<Option<Vec<_>>>() {
                 drop(state);
                 return Ok(page(wanted, records.into_iter(), upto)?);
@@ -191,32 +197,34 @@ impl Reader {
         Ok(page(wanted, records, upto)?)
     }
 
-    /// Finds what the written keys were before, unless that is compacted. Returns the view to read it from, if there is something to read.
+    /// Looks up the previous version of each written key, unless it has been compacted. Returns a
+    /// view for reading them if any were found.
     fn find_previous(&self, written: &mut [Written]) -> Result<Option<DiskView>, StoreError> {
         let state = self.shared.read();
-        // A key that was created had nothing before, even if the same transaction had deleted it.
+        // A newly created key has no previous version, even if the same transaction deleted it
+        // first.
         let is_change = |entry: &&mut Written| entry.record.create != entry.revision.main;
-        for it in written.iter_mut().filter(is_change) {
-            let before = it.revision.main - 1;
-            let version = state.index.at(&it.record.key, before);
+        for entry in written.iter_mut().filter(is_change) {
+            let before = entry.revision.main - 1;
+            let version = state.index.at(&entry.record.key, before);
             let version = version.filter(|_| before >= state.committed.compacted);
-            it.previous = version.map(|version| Found::new(&state, version));
+            entry.previous = version.map(|version| Found::new(&state, version));
         }
         let is_any = written.iter().any(|entry| entry.previous.is_some());
         is_any.then(|| self.shared.disk.view()).transpose()
     }
 }
 
-/// Finds the committed versions of the wanted keys in the index, if they are few: so a watch of few keys doesn't look through the
-/// writes to all others.
+/// Looks up the committed versions of the watched keys in the index, if there are few. This saves a
+/// watch on a few keys from scanning the writes to all other keys.
 fn look_up(state: &State, wanted: &Wanted, from: i64, count_max: i64) -> Option<Vec<Version>> {
     let upto = state.committed.revision;
-    // Where little was written, looking through that is quicker.
+    // If only a few revisions were written, scanning them is faster.
     let count_max = usize::try_from(count_max.min(upto - from + 2)).ok()?;
     state.index.written(wanted.range(), from, upto, count_max)
 }
 
-/// Returns the wanted records up to revision `upto`, and the last revision that was looked at.
+/// Returns the matching records up to revision `upto`, and the last revision scanned.
 fn page(
     wanted: &Wanted,
     records: impl Iterator<Item = Result<(Revision, Record), StoreError>>,
@@ -245,7 +253,8 @@ fn page(
     Ok((found, upto))
 }
 
-/// Returns how many of the records make a page, and their bytes. The first revision is always among them.
+/// Returns the number and total size of the records that fit in one batch. The first revision is
+/// always included.
 fn fitting(written: &[Written]) -> (usize, usize) {
     let (mut count, mut bytes) = (0, 0);
     for revision in written.chunk_by(|one, next| one.revision.main == next.revision.main) {

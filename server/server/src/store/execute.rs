@@ -1,4 +1,4 @@
-//! Execution of commands: each changes the state. A command that is refused, or fails halfway, leaves no trace.
+//! Applies commands to the state. A command that is rejected or fails partway has no effect.
 
 use std::sync::Arc;
 
@@ -21,36 +21,37 @@ use super::record::{Record, Revision};
 use super::state::State;
 use crate::command::command::Kind;
 
-/// The highest revision to which a store can be raised. It is half of the maximum, so that the store can still be
-/// written to.
+/// The highest revision that a bump can reach. It is half of the maximum, which leaves room for
+/// further writes.
 pub const REVISION_MAX: i64 = i64::MAX / 2;
 
-/// The answer to a command.
+/// The response to a command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
-    /// The answer to a put.
+    /// The response to a put.
     Put(PutResponse),
-    /// The answer to a deletion.
+    /// The response to a deletion.
     DeleteRange(DeleteRangeResponse),
-    /// The answer to a transaction.
+    /// The response to a transaction.
     Txn(TxnResponse),
-    /// The answer to a compaction.
+    /// The response to a compaction.
     Compact(CompactionResponse),
-    /// The answer to a grant of a lease.
+    /// The response to a lease grant.
     LeaseGrant(LeaseGrantResponse),
-    /// The answer to the revocation of a lease.
+    /// The response to a lease revocation.
     LeaseRevoke(LeaseRevokeResponse),
-    /// The answer to the end of a lease.
+    /// The response to a lease expiry.
     ExpireLease,
-    /// The answer to a command about users, roles or rights.
+    /// The response to a change of users, roles or permissions.
     Auth,
-    /// The answer to a member's attributes.
+    /// The response to an update of member attributes.
     Attributes,
-    /// The answer to raised revisions in another cluster.
+    /// The response to a revision bump.
     RaiseRevision,
 }
 
-/// Applies one command, which may cost as much as `budget` has. Its entry has this `time`, in nanoseconds since 1970.
+/// Applies one command within `budget`. `time` is the entry's timestamp in nanoseconds since the
+/// Unix epoch.
 pub fn apply(
     state: &mut State,
     disk: &Disk,
@@ -84,14 +85,15 @@ pub fn apply(
     }
 }
 
-/// A command under way.
+/// A command that is being applied.
 pub(super) struct Execution<'a> {
     pub(super) state: &'a mut State,
     view: LazyView<'a>,
-    /// The time of the command's entry, in nanoseconds since 1970.
+    /// The entry's timestamp in nanoseconds since the Unix epoch.
     pub(super) time: u64,
     budget: Budget,
-    /// The keys to read for each range and each deletion. `None` if a deletion doesn't return its keys.
+    /// The keys to read for each range and deletion. `None` for a deletion that does not return its
+    /// keys.
     selected: Vec<Option<Selection>>,
     /// The revision of the next record.
     pub(super) next: Revision,
@@ -144,7 +146,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Makes all writes of the request one new revision, if there are any.
+    /// Publishes the request's writes, if any, as one new revision.
     fn finish(&mut self, start: Revision) {
         if !self.wrote() {
             return;
@@ -198,7 +200,7 @@ impl Execution<'_> {
         self.next.sub += 1;
     }
 
-    /// Checks that a put which keeps the old value, or the old lease, finds one.
+    /// Checks that the key exists if the put preserves its value or lease.
     fn check_kept(&self, request: &PutRequest) -> Result<(), Refusal> {
         let keeps = request.ignore_value || request.ignore_lease;
         if keeps
@@ -250,7 +252,8 @@ impl Execution<'_> {
         })
     }
 
-    /// Selects the keys of a range as they are now. Their values are read later, and only for a client.
+    /// Selects the keys of a range in the current state. Their values are read later, and only if a
+    /// client is waiting.
     fn select(&mut self, request: &RangeRequest) -> Result<(), Refusal> {
         let look = self.look();
         look.view.open()?;
@@ -300,8 +303,8 @@ impl Execution<'_> {
         })
     }
 
-    /// Raises the revision, and compacts everything below. A client that remembers a revision of the old cluster must
-    /// begin anew (P59).
+    /// Bumps the revision and compacts everything below it, so that a client holding a revision
+    /// from the old cluster is forced to resynchronize.
     fn raise_revision(&mut self, by: u64) -> Result<(), Refusal> {
         let raised = self.state.revision.checked_add_unsigned(by);
         let raised = raised.filter(|raised| *raised <= REVISION_MAX);
@@ -314,7 +317,8 @@ impl Execution<'_> {
     }
 
     fn txn(&mut self, request: TxnRequest) -> Result<TxnResponse, Refusal> {
-        // Each server has its own limit on operations, and has checked it. Here all must do the same.
+        // The operation limit is a per-server setting that the proposer has already checked.
+        // Applying must be deterministic, so it is not checked here.
         check::txn(&request, usize::MAX)?;
         let plan = self.look().plan(request)?;
         self.check_plan(&plan)?;
@@ -325,7 +329,8 @@ impl Execution<'_> {
         })
     }
 
-    /// Checks everything that can be refused, before the first write. Puts are checked before ranges, as in etcd.
+    /// Performs all checks that can reject the transaction before the first write. As in etcd, puts
+    /// are checked before ranges.
     fn check_plan(&self, plan: &Plan) -> Result<(), Refusal> {
         let mut steps = Vec::new();
         plan.collect(&mut steps);

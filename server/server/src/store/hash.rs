@@ -1,4 +1,4 @@
-//! Checksums of what reads can see. Operators compare them between members.
+//! Checksums of the visible data, which operators compare between members.
 
 use super::Reader;
 use super::error::Refusal;
@@ -12,26 +12,28 @@ const ALL: KeyRange<'_> = KeyRange {
     end: &[0],
 };
 
-/// A checksum of all keys as they were at a revision. It is the same on every replica, whatever was compacted meanwhile.
+/// A checksum of all keys at a revision. It is the same on every member, regardless of compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hash {
-    /// The CRC-32C of the keys that existed, with their values.
+    /// The CRC-32C of the keys that existed at the revision, and their values.
     pub hash: u32,
     /// The revision.
     pub revision: i64,
-    /// The compacted revision. Earlier ones have no checksum any more.
+    /// The compaction revision. Earlier revisions can no longer be hashed.
     pub compacted: i64,
 }
 
 impl Reader {
-    /// Returns the checksum at a revision; 0 stands for the newest one. It reads all data, and delays no writes meanwhile.
+    /// Returns the checksum at `revision`, or at the latest revision if it is 0. Reads all data
+    /// without blocking writes.
     ///
     /// # Errors
-    /// If the revision is compacted or in the future, or the stored data is damaged.
+    ///
+    /// Returns an error if the revision is compacted or in the future, or the store is corrupt.
     pub fn hash_at(&self, revision: i64) -> Result<Hash, Refusal> {
         let (hash, (revision, compacted)) = self.checksum(|state| {
             let revision = Horizon::at(&state.committed).resolve(revision)?;
-            // The history is left out: compactions remove it.
+            // Older versions are excluded, because compaction removes them.
             let in_force = state.index.range(ALL, revision);
             let in_force = in_force.map(|(_, version)| version.revision()).collect();
             Ok((in_force, (revision, state.committed.compacted)))
@@ -43,11 +45,12 @@ impl Reader {
         })
     }
 
-    /// Returns the checksum of all that a read can still see. Unlike that of [`hash_at`](Self::hash_at), it has the history, too, and
-    /// changes with a compaction.
+    /// Returns the checksum of all readable data. Unlike [`hash_at`](Self::hash_at), it includes
+    /// the history and therefore changes with each compaction.
     ///
     /// # Errors
-    /// If the stored data is damaged.
+    ///
+    /// Returns an error if the store is corrupt.
     pub fn hash(&self) -> Result<u32, Refusal> {
         let (hash, ()) = self.checksum(|state| {
             let committed = &state.committed;
@@ -59,7 +62,7 @@ impl Reader {
         Ok(hash)
     }
 
-    /// Returns the checksum of the records that `choose` names, and what it says of them.
+    /// Returns the checksum of the records that `choose` selects, along with its other result.
     fn checksum<T>(
         &self,
         choose: impl FnOnce(&State) -> Result<(Vec<Revision>, T), Refusal>,
@@ -67,13 +70,13 @@ impl Reader {
         let turn = self.shared.turn(&[ALL]);
         let state = self.shared.read();
         let (mut chosen, said) = choose(&state)?;
-        // The view is opened under the lock, so it has every record that isn't in memory.
+        // The view is opened under the lock, so it contains every record that is not in memory.
         let view = self.shared.disk.view()?;
         let recent = state.recent.clone();
         drop(state);
         drop(turn);
         chosen.sort_unstable();
-        // An empty store has a checksum, too.
+        // The seed gives an empty store a nonzero checksum.
         let mut hash = crc32c::crc32c(b"key");
         let mut stored = Vec::new();
         for revision in chosen {

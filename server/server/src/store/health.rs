@@ -1,4 +1,5 @@
-//! The health of the store. After a recorded failure, nobody reads or writes the store's file any more.
+//! Tracks store failures. After a failure has been recorded, all reads and writes of the file are
+//! rejected.
 
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,28 +11,28 @@ use tokio::sync::Notify;
 
 use super::error::StoreError;
 
-/// The health of the store's file, shared by all who use the file.
+/// The failure state of the store file, shared by all of its users.
 #[derive(Debug)]
 pub struct Health {
     /// The path of the file.
     pub path: PathBuf,
-    /// The first failure, which is final.
+    /// The first failure, which is permanent.
     failure: OnceLock<StoreError>,
     failed: Notify,
-    /// The time that each commit takes.
+    /// The commit latency histogram.
     pub commit_seconds: Histogram,
 }
 
 fn commit_seconds() -> Histogram {
     let name = "etcd_disk_backend_commit_duration_seconds";
-    let help = "Seconds to commit to the store's file.";
-    let buckets = exponential_buckets(0.001, 2.0, 14).expect("they rise");
+    let help = "Latency of commits to the store file, in seconds.";
+    let buckets = exponential_buckets(0.001, 2.0, 14).expect("bucket parameters should be valid");
     let options = HistogramOpts::new(name, help).buckets(buckets);
-    Histogram::with_opts(options).expect("its name is valid")
+    Histogram::with_opts(options).expect("metric name should be valid")
 }
 
 impl Health {
-    /// Creates the health of a file without known failures.
+    /// Creates the state for a healthy file.
     pub fn of(path: &Path) -> Arc<Self> {
         Arc::new(Self {
             path: path.to_owned(),
@@ -41,15 +42,15 @@ impl Health {
         })
     }
 
-    /// Returns the failure after which the store can't continue, if there is one.
+    /// Returns the store's fatal error, if any.
     pub fn failure(&self) -> Option<&StoreError> {
         self.failure.get()
     }
 
-    /// Waits until the store has failed, and returns the failure.
+    /// Waits until the store fails and returns the error.
     pub async fn failed(&self) -> StoreError {
         loop {
-            // This comes before the check, so that no failure in between is missed.
+            // Register before checking, so that a concurrent failure is not missed.
             let failed = self.failed.notified();
             if let Some(failure) = self.failure() {
                 return failure.clone();
@@ -58,25 +59,27 @@ impl Health {
         }
     }
 
-    /// Records that the store can't continue because of `error`, and returns that error.
+    /// Records `error` as fatal and returns it.
     pub fn fail(&self, error: StoreError) -> StoreError {
-        // Later failures may follow from the first one, so only that one is kept.
+        // Keep only the first failure, because later ones may be its consequences.
         let _ = self.failure.set(error.clone());
         self.failed.notify_waiters();
         error
     }
 
-    /// Records that the file is damaged, and returns the error.
+    /// Records that the file is corrupt and returns the error.
     pub fn damaged(&self, what: String) -> StoreError {
         let path = self.path.clone();
         self.fail(StoreError::Damaged { path, what })
     }
 
-    /// Lets redb work on the file. Any error is final: after a failed write the content of the file is unknown, and
-    /// data that can't be read is lost. redb also panics over damage that has come since the file was opened.
+    /// Runs a redb operation and treats any error as fatal: the file's contents are unknown after a
+    /// failed write, and unreadable data is lost. Panics are caught too, because redb panics on
+    /// corruption that occurs after the file was opened.
     ///
     /// # Errors
-    /// If redb fails, or the store has failed before.
+    ///
+    /// Returns an error if redb fails or the store has already failed.
     pub fn attempt<T>(
         &self,
         action: &'static str,
@@ -88,24 +91,24 @@ impl Health {
         match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) => Err(self.fail(StoreError::of(&self.path, action, error))),
-            Err(_) => Err(self.damaged(format!("redb panicked when it was to {action} it"))),
+            Err(_) => Err(self.damaged(format!("redb panicked while trying to {action} it"))),
         }
     }
 }
 
-/// A part of redb that cleans up when it is dropped. It may panic over damage then.
+/// Wraps a redb object and catches panics from its destructor, which corruption can cause.
 #[derive(Debug)]
 pub struct Contained<T>(Option<T>);
 
 impl<T> Contained<T> {
-    /// Wraps a part.
+    /// Wraps `part`.
     pub fn new(part: T) -> Self {
         Self(Some(part))
     }
 
-    /// Returns the part.
+    /// Returns the wrapped object.
     pub fn release(mut self) -> T {
-        self.0.take().expect("it is in until now")
+        self.0.take().expect("value should be present until dropped")
     }
 }
 
@@ -113,20 +116,20 @@ impl<T> Deref for Contained<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        self.0.as_ref().expect("it is in until the end")
+        self.0.as_ref().expect("value should be present until dropped")
     }
 }
 
 impl<T> DerefMut for Contained<T> {
     fn deref_mut(&mut self) -> &mut T {
-        self.0.as_mut().expect("it is in until the end")
+        self.0.as_mut().expect("value should be present until dropped")
     }
 }
 
 impl<T> Drop for Contained<T> {
     fn drop(&mut self) {
         let part = self.0.take();
-        // The next start checks what redb should have cleaned up.
+        // Any cleanup that redb skipped is checked on the next start.
         let _ = catch_unwind(AssertUnwindSafe(move || drop(part)));
     }
 }

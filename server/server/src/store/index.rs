@@ -1,4 +1,4 @@
-//! The index of all keys and their versions. It is in memory, and is rebuilt from disk at the start.
+//! The in-memory index of all keys and their versions. It is rebuilt from disk at startup.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, RangeBounds};
@@ -8,19 +8,20 @@ use little_raft_api::mvccpb::KeyValue;
 
 use super::record::{Record, Revision};
 
-/// One version of a key in the index: all that its record has, except the value.
+/// An index entry for one version of a key: its record without the key and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
-    /// The revision of the write. As a field of type [`Revision`] it would take eight bytes more.
+    /// The revision of the write, stored as two fields because a [`Revision`] would add eight bytes
+    /// of padding.
     main: i64,
     sub: u32,
-    /// The bytes that its record counts for in the quota.
+    /// The size of the record for quota purposes.
     pub bytes: u32,
-    /// The revision that last created the key; 0 for a tombstone.
+    /// The revision at which the key was last created; 0 for a tombstone.
     pub create: i64,
-    /// The number of writes since then; 0 for a tombstone.
+    /// The number of writes since the key was created; 0 for a tombstone.
     pub version: i64,
-    /// The lease it is bound to, or 0.
+    /// The attached lease, or 0.
     lease: i64,
 }
 
@@ -45,7 +46,7 @@ impl Version {
         }
     }
 
-    /// Returns this version of `key` as clients get it, without the value.
+    /// Returns this version of `key` as a `KeyValue` with an empty value.
     pub fn without_value(&self, key: Bytes) -> KeyValue {
         KeyValue {
             key,
@@ -67,8 +68,8 @@ impl Version {
 pub struct KeyRange<'a> {
     /// The first key.
     pub key: &'a [u8],
-    /// The end of the range. Empty: only `key`. One zero byte: all keys from `key` on. Otherwise: the first key
-    /// behind the range.
+    /// The exclusive end of the range. If empty, the range contains only `key`. A single zero byte
+    /// means all keys from `key` onward.
     pub end: &'a [u8],
 }
 
@@ -84,7 +85,8 @@ impl<'a> KeyRange<'a> {
             .is_some_and(|bounds| RangeBounds::<[u8]>::contains(&bounds, key))
     }
 
-    /// Returns the bounds for a map, unless the range is empty: a map panics if the start is behind the end.
+    /// Returns the bounds for a map lookup, or `None` if the range is empty. `BTreeMap::range`
+    /// panics if the start is after the end.
     fn bounds(self) -> Option<(Bound<&'a [u8]>, Bound<&'a [u8]>)> {
         let upto = match self.end {
             [] => Bound::Included(self.key),
@@ -101,12 +103,13 @@ type Versions = VecDeque<Version>;
 
 /// The versions of all keys.
 ///
-/// Invariant: every key has a version, and revisions rise.
+/// Invariant: every key has at least one version, and its revisions are increasing.
 #[derive(Debug, Default)]
 pub struct Index {
     keys: BTreeMap<Box<[u8]>, Versions>,
-    /// The keys that have obsolete versions once a compaction reaches a revision, by that revision. So a compaction visits only
-    /// keys that were written. An item may be out of date: then its visit finds nothing.
+    /// Keys ordered by the compaction revision at which they first have an obsolete version, so
+    /// that a compaction visits only keys that were written. An entry may be stale, in which case
+    /// the visit finds nothing.
     obsolete: BTreeSet<(i64, Box<[u8]>)>,
 }
 
@@ -120,19 +123,19 @@ impl Index {
         let newest = versions.back();
         assert!(newest.is_none_or(|newest| newest.revision() < version.revision()));
         if versions.is_empty() {
-            // Most keys have only one.
+            // Most keys have only one version.
             versions.reserve_exact(1);
         }
         add(versions, version, key, &mut self.obsolete);
     }
 
-    /// Adds a tombstone to each key of a range that exists now. `tombstone` makes it.
+    /// Adds a tombstone, created by `tombstone`, to each live key in a range.
     pub fn delete(&mut self, range: KeyRange<'_>, mut tombstone: impl FnMut(&[u8]) -> Version) {
         let bounds = range.bounds();
         let found = bounds.map(|bounds| self.keys.range_mut::<[u8], _>(bounds));
         for (key, versions) in found.into_iter().flatten() {
             if versions.back().is_some_and(|newest| !newest.is_tombstone()) {
-                // Few deleted keys come back, so there is no room for more.
+                // Deleted keys are rarely re-created, so do not reserve extra capacity.
                 versions.reserve_exact(1);
                 add(versions, tombstone(key), key, &mut self.obsolete);
             }
@@ -144,16 +147,17 @@ impl Index {
         let versions = self
             .keys
             .get_mut(key)
-            .expect("only what was pushed is popped");
-        let version = versions.pop_back().expect("no key is without versions");
-        assert_eq!(version.revision(), revision, "the newest version is popped");
+            .expect("popped key should exist");
+        let version = versions.pop_back().expect("key should have a version");
+        assert_eq!(version.revision(), revision, "only the latest version can be popped");
         if versions.is_empty() {
             self.keys.remove(key);
         }
         version
     }
 
-    /// Returns the version of `key` that is valid at `revision`, unless the key is deleted then.
+    /// Returns the version of `key` that is current at `revision`, or `None` if the key does not
+    /// exist then.
     pub fn at(&self, key: &[u8], revision: i64) -> Option<Version> {
         in_force(self.keys.get(key)?, revision)
     }
@@ -168,8 +172,9 @@ impl Index {
             .filter_map(move |(key, versions)| Some((&key[..], in_force(versions, revision)?)))
     }
 
-    /// Returns the number of keys that a walk through a range visits, but at most `count_max`. A deleted key counts
-    /// until its deletion is compacted: from then on, some replicas have removed it, and others haven't.
+    /// Returns the number of keys that a range scan visits, up to `count_max`. A deleted key counts
+    /// only until its deletion is compacted, because from then on some replicas have removed it and
+    /// others have not.
     pub fn count(&self, range: KeyRange<'_>, compacted: i64, count_max: u64) -> u64 {
         let counts = |versions: &Versions| {
             let newest = versions.back();
@@ -187,8 +192,8 @@ impl Index {
         found.into_iter().flatten()
     }
 
-    /// Returns the versions of a range that were written from revision `from` to `upto`, oldest first. Returns `None` if these are
-    /// more than `count_max` keys and versions.
+    /// Returns the versions in a range written from revision `from` through `upto`, oldest first.
+    /// Returns `None` if that involves more than `count_max` keys and versions.
     pub fn written(
         &self,
         range: KeyRange<'_>,
@@ -210,7 +215,7 @@ impl Index {
         Some(found)
     }
 
-    /// Returns the versions that reads from revision `from` to `upto` can see, in the order of their keys.
+    /// Returns the versions visible to reads from revision `from` through `upto`, in key order.
     pub fn visible(&self, from: i64, upto: i64) -> impl Iterator<Item = Revision> {
         self.keys.values().flat_map(move |versions| {
             let seen = versions.range(obsolete(versions, from)..known_at(versions, upto));
@@ -218,10 +223,12 @@ impl Index {
         })
     }
 
-    /// Drops the versions that no read and no watch from `revision` on can see. For each key these are all versions up to
-    /// `revision` except the newest one, and that one too if it is an older tombstone. Ends once `count_max` keys and dropped
-    /// versions are counted. Passes each dropped version to `dropped`. Returns the last revision up to which no such version is
-    /// left.
+    /// Drops the versions that are invisible to reads and watches from `revision` onward, passing
+    /// each to `dropped`.
+    ///
+    /// For each key, these are all versions up to `revision` except the latest, which is dropped
+    /// too if it is an older tombstone. Stops after `count_max` keys and dropped versions, and
+    /// returns the revision up to which compaction is complete.
     pub fn compact(
         &mut self,
         revision: i64,
@@ -256,7 +263,7 @@ impl Index {
     }
 }
 
-/// Adds the newest version of `key`, and notes when a compaction has to visit it.
+/// Appends a version of `key` and records when a compaction must visit the key.
 fn add(
     versions: &mut Versions,
     version: Version,
@@ -272,7 +279,7 @@ fn add(
 }
 
 fn in_force(versions: &Versions, revision: i64) -> Option<Version> {
-    // Nearly every read wants the newest version.
+    // Fast path: nearly every read is for the latest version.
     let newest = versions.back()?;
     let version = if newest.main <= revision {
         newest
@@ -391,7 +398,7 @@ mod tests {
                 index.push(b"busy", version(main, main));
             }
             let mut dropped = 0;
-            // One visit of one key, and the versions that it drops.
+            // The budget covers one key visit and the dropped versions.
             let cleaned = index.compact(newest, 1 + WRITES, |_| dropped += 1);
             assert_eq!(cleaned, newest);
             assert_eq!(dropped, if round == 1 { WRITES - 1 } else { WRITES });

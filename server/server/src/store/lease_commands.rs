@@ -1,4 +1,4 @@
-//! The commands about leases.
+//! Lease commands.
 
 use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeResponse};
 
@@ -7,9 +7,9 @@ use super::execute::Execution;
 use super::index::KeyRange;
 use crate::command::{ExpireLease, Lease};
 
-/// The shortest time to live in seconds. Shorter ones are raised to it, as in etcd with its usual timing.
+/// The minimum TTL in seconds. Shorter TTLs are raised to it, as in etcd with default timing.
 const TTL_MIN: i64 = 2;
-/// The longest time to live in seconds, as in etcd.
+/// The maximum TTL in seconds, as in etcd.
 pub const TTL_MAX: i64 = 9_000_000_000;
 
 impl Execution<'_> {
@@ -40,7 +40,7 @@ impl Execution<'_> {
         })
     }
 
-    /// Deletes a lease with its keys.
+    /// Deletes a lease and its keys.
     pub(super) fn revoke(&mut self, id: i64) -> Result<LeaseRevokeResponse, Refusal> {
         if !self.state.leases.all().contains_key(&id) {
             return Err(Refusal::LeaseNotFound);
@@ -57,7 +57,7 @@ impl Execution<'_> {
         })
     }
 
-    /// Does the same for a lease that has ended, if it still exists.
+    /// Revokes an expired lease if it still exists.
     pub(super) fn expire(&mut self, ended: ExpireLease) -> Result<(), Refusal> {
         let lease = self.state.leases.all().get(&ended.id);
         match lease.is_some_and(|lease| lease.granted == ended.granted) {
@@ -66,7 +66,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Lets the store's digest depend on these numbers.
+    /// Mixes `numbers` into the store's digest.
     fn remember(&mut self, numbers: &[i64]) {
         for number in numbers {
             let history = self.state.history;

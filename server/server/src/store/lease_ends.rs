@@ -1,7 +1,9 @@
-//! When leases end. Only the leader knows: clients keep their leases alive in its memory, and nothing of that is replicated.
+//! Lease deadlines. Only the leader tracks them accurately, because keep-alives update its memory
+//! and are not replicated.
 //!
-//! A new leader gives each lease its full time, because it doesn't know what was kept alive. The end itself is a command, since all
-//! replicas must delete the same keys at one place in the log.
+//! A new leader does not know which leases were renewed, so it resets each one to its full TTL.
+//! Expiry itself is a command, because all replicas must delete the same keys at the same log
+//! position.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,54 +16,54 @@ use crate::command::Lease;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// A question to the leader about leases.
+/// A leader query about leases.
 #[derive(Clone, PartialEq, Message)]
 pub struct LeaseQuestion {
-    /// The leases.
+    /// The lease IDs.
     #[prost(int64, repeated, tag = "1")]
     pub ids: Vec<i64>,
-    /// Whether they are kept alive, and so get their full time again.
+    /// Whether to renew the leases to their full TTL.
     #[prost(bool, tag = "2")]
     pub keeps_alive: bool,
 }
 
-/// The leader's answer.
+/// The leader's response.
 #[derive(Clone, PartialEq, Message)]
 pub struct LeaseAnswer {
-    /// One for each lease, in the order of the question.
+    /// One entry per lease, in query order.
     #[prost(message, repeated, tag = "1")]
     pub times: Vec<LeaseTime>,
 }
 
-/// The time of a lease. It is all zeros for a lease that doesn't exist.
+/// The TTL of a lease. All fields are zero if the lease does not exist.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct LeaseTime {
-    /// Seconds to live, as granted.
+    /// The granted TTL in seconds.
     #[prost(int64, tag = "1")]
     pub granted: i64,
-    /// Seconds until it ends.
+    /// The remaining TTL in seconds.
     #[prost(int64, tag = "2")]
     pub left: i64,
-    /// Its end is proposed, and not decided yet. Ask again.
+    /// Whether an expiry has been proposed but not yet decided. If so, retry the query.
     #[prost(bool, tag = "3")]
     pub is_ending: bool,
 }
 
-/// The ends, in nanoseconds since 1970.
+/// Lease deadlines, in nanoseconds since the Unix epoch.
 ///
-/// Invariant: `in_order` has one item for each one of `ends` that is not in `ending`.
+/// Invariant: `in_order` has one item for each entry of `ends` that is not in `ending`.
 #[derive(Debug, Default)]
 pub struct Ends {
-    /// The term in which this replica led when it last gave all leases their full time.
+    /// The term in which this replica, as leader, last reset all leases.
     term: u64,
     ends: BTreeMap<i64, u64>,
     in_order: BTreeSet<(u64, i64)>,
-    /// The leases whose end is proposed.
+    /// The leases whose expiry has been proposed.
     ending: BTreeSet<i64>,
 }
 
 impl Ends {
-    /// Begins the time of a lease.
+    /// Starts or restarts a lease's TTL.
     pub fn begin(&mut self, lease: &Lease, now: u64) {
         self.remove(lease.id);
         let end = now.saturating_add((lease.ttl as u64).saturating_mul(SECOND));
@@ -69,7 +71,7 @@ impl Ends {
         self.in_order.insert((end, lease.id));
     }
 
-    /// Forgets a lease.
+    /// Removes a lease.
     pub fn remove(&mut self, id: i64) {
         self.ending.remove(&id);
         if let Some(end) = self.ends.remove(&id) {
@@ -77,19 +79,19 @@ impl Ends {
         }
     }
 
-    /// Returns when the first lease ends whose end is not proposed yet.
+    /// Returns the earliest deadline among the leases whose expiry has not been proposed.
     pub fn first(&self) -> Option<u64> {
         self.in_order.first().map(|(end, _)| *end)
     }
 
-    /// Returns the ids of all leases, earliest end first.
+    /// Returns all lease IDs, earliest deadline first.
     pub fn ids(&self) -> Vec<i64> {
         let mut ids: Vec<_> = self.ends.iter().map(|(id, end)| (*end, *id)).collect();
         ids.sort_unstable();
         ids.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Gives all leases their full time, if this replica leads in a new term.
+    /// Resets all leases to their full TTL if `term` is a new leadership term.
     pub fn lead<'a>(&mut self, term: u64, now: u64, all: impl Iterator<Item = &'a Lease>) {
         if term > self.term {
             *self = Self {
@@ -100,7 +102,8 @@ impl Ends {
         }
     }
 
-    /// Takes the leases that have ended until `time`, but at most `count_max`, to propose their ends.
+    /// Takes up to `count_max` leases whose deadline is at or before `time`, so that their expiry
+    /// can be proposed.
     fn take_ended(&mut self, time: u64, count_max: usize) -> Vec<i64> {
         let mut ids = Vec::new();
         while ids.len() < count_max
@@ -114,7 +117,7 @@ impl Ends {
         ids
     }
 
-    /// Notes that a proposed end will never be applied.
+    /// Reschedules a lease whose proposed expiry will never be applied.
     fn go_on(&mut self, id: i64) {
         if self.ending.remove(&id) {
             self.in_order.insert((self.ends[&id], id));
@@ -132,9 +135,10 @@ impl Ends {
 }
 
 impl Store {
-    /// Answers a question about leases. This replica leads in `term`, and has applied all that was committed before.
+    /// Answers a lease query. This replica is the leader of the query's term and has applied all
+    /// previously committed entries.
     pub(super) fn lease_times(&self, question: &Question) -> Bytes {
-        // The library confirms the term, and a question that can't be read gets no times.
+        // The library has confirmed the term. A malformed query gets an empty response.
         let asked = LeaseQuestion::decode(question.question.clone()).unwrap_or_default();
         let mut state = self.shared().write();
         let leases = &mut state.leases;
@@ -155,18 +159,19 @@ impl Store {
 }
 
 impl Reader {
-    /// Gives all leases their full time, unless that was done in this term. For a leader that has applied all earlier terms.
+    /// Resets all leases to their full TTL, once per term. The leader must have applied all entries
+    /// of earlier terms.
     pub fn lead_leases(&self, term: u64, now: u64) {
         self.shared.write().leases.lead(term, now);
     }
 
-    /// Returns when the first lease ends, on a leader.
+    /// Returns the earliest lease deadline. Meaningful only on the leader.
     pub fn next_lease_end(&self) -> Option<u64> {
         self.shared.read().leases.ends.first()
     }
 
-    /// Takes the leases that have ended until `time`, but at most `count_max`, to propose their ends. Until the outcome is known,
-    /// nobody can keep them alive.
+    /// Takes up to `count_max` leases whose deadline is at or before `time`, so that their expiry
+    /// can be proposed. They cannot be renewed until the outcome is known.
     pub fn take_ended_leases(&self, time: u64, count_max: usize) -> Vec<Lease> {
         let leases = &mut self.shared.write().leases;
         let ids = leases.ends.take_ended(time, count_max).into_iter();
@@ -174,7 +179,7 @@ impl Reader {
             .collect()
     }
 
-    /// Notes that the proposed end of a lease will never be applied.
+    /// Reschedules a lease whose proposed expiry will never be applied.
     pub fn lease_goes_on(&self, id: i64) {
         self.shared.write().leases.ends.go_on(id);
     }

@@ -1,4 +1,4 @@
-//! Leases: the keys that are bound to a lease are deleted when nobody keeps it alive.
+//! Leases. The keys attached to a lease are deleted when it expires.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{Bound, Range};
@@ -13,25 +13,26 @@ use super::record::Record;
 use super::span::Edge;
 use crate::command::Lease;
 
-/// The bytes that a lease takes in memory.
+/// The approximate memory used by one lease, in bytes.
 const LEASE_BYTES: u64 = 400;
 
 /// The leases and their keys.
 ///
-/// Invariant: `ends` knows each lease, and `keys` and `bound` say the same.
+/// Invariant: `ends` contains every lease, and `keys` and `bound` are inverses of each other.
 #[derive(Debug, Default)]
 pub struct Leases {
     all: RedBlackTreeMapSync<i64, Lease>,
-    /// When they end, as far as this replica knows.
+    /// The lease deadlines as known to this replica.
     pub(super) ends: Ends,
-    /// The keys of each lease that has some.
+    /// The keys attached to each lease. Leases without keys are omitted.
     keys: BTreeMap<i64, BTreeSet<Bytes>>,
-    /// The lease of each key that has one.
+    /// The lease of each attached key.
     bound: HashMap<Bytes, i64>,
 }
 
 impl Leases {
-    /// Begins with these leases. Their keys are [noted](Self::note) later.
+    /// Creates the table from existing leases. Their keys are added later with
+    /// [`note`](Self::note).
     pub fn new(all: RedBlackTreeMapSync<i64, Lease>) -> Self {
         let mut ends = Ends::default();
         all.values().for_each(|lease| ends.begin(lease, 0));
@@ -42,12 +43,12 @@ impl Leases {
         }
     }
 
-    /// Returns all leases, by id.
+    /// Returns all leases by ID.
     pub fn all(&self) -> &RedBlackTreeMapSync<i64, Lease> {
         &self.all
     }
 
-    /// Returns about how many bytes the leases take, without their keys.
+    /// Returns the approximate memory used by the leases, excluding their keys.
     pub fn bytes(&self) -> u64 {
         self.all.size() as u64 * LEASE_BYTES
     }
@@ -69,7 +70,7 @@ impl Leases {
         })
     }
 
-    /// Gives all leases their full time, if this replica leads in a new term.
+    /// Resets all leases to their full TTL if `term` is a new leadership term.
     pub fn lead(&mut self, term: u64, now: u64) {
         self.ends.lead(term, now, self.all.values());
     }
@@ -79,19 +80,21 @@ impl Leases {
         self.keys.get(&id).into_iter().flatten()
     }
 
-    /// Adds a lease at this time.
+    /// Adds a lease whose TTL starts at `now`.
     pub fn add(&mut self, lease: Lease, now: u64) {
         self.ends.begin(&lease, now);
         self.all.insert_mut(lease.id, lease);
     }
 
-    /// Removes a lease. Its keys stay bound until their deletion is [noted](Self::note).
+    /// Removes a lease. Its keys stay attached until their deletion is passed to
+    /// [`note`](Self::note).
     pub fn remove(&mut self, id: i64) {
         self.ends.remove(id);
         self.all.remove_mut(&id);
     }
 
-    /// Notes the lease of a key that was written. A deletion, and a write without a lease, release the key.
+    /// Updates the lease attachment of a written key. A deletion, or a write without a lease,
+    /// detaches the key.
     pub fn note(&mut self, record: &Record) {
         let before = match record.lease {
             0 if self.bound.is_empty() => None,
@@ -125,13 +128,14 @@ impl Reader {
         Some((*lease, keys.cloned().collect()))
     }
 
-    /// Returns the ids of all leases, earliest end first as far as this replica knows.
+    /// Returns all lease IDs, ordered by this replica's view of their deadlines.
     pub fn leases(&self) -> Vec<i64> {
         let _turn = self.shared.turn_for_leases();
         self.shared.read().leases.ends.ids()
     }
 
-    /// Returns when the first lease ends by the newest commit, and each later value. Leases that are kept alive end later.
+    /// Subscribes to the earliest lease deadline as of the latest commit. Renewed leases may expire
+    /// later than reported.
     pub fn first_lease_end(&self) -> watch::Receiver<Option<u64>> {
         self.shared.first_lease_end.subscribe()
     }

@@ -1,4 +1,5 @@
-//! The view that a request has of the store: keys, ranges, and the results of a transaction's compares.
+//! A request's view of the store: key lookups, range selection and the evaluation of transaction
+//! comparisons.
 
 use std::cell::OnceCell;
 
@@ -39,13 +40,13 @@ impl<'a> LazyView<'a> {
         Ok(self.view.get_or_init(|| view))
     }
 
-    /// Returns the view, if it was needed.
+    /// Returns the view if it was opened.
     pub fn into_inner(self) -> Option<DiskView> {
         self.view.into_inner()
     }
 }
 
-/// The state at one moment, as far as a request may see it.
+/// The state as visible to one request.
 pub struct Look<'a> {
     pub state: &'a State,
     pub view: &'a LazyView<'a>,
@@ -66,7 +67,7 @@ impl Look<'_> {
         Ok(record.into_key_value(version.revision()))
     }
 
-    /// Pays for a walk through the range.
+    /// Charges the budget for scanning a range.
     pub fn visit(&self, range: KeyRange<'_>) -> Result<(), Refusal> {
         self.budget
             .walk(&self.state.index, range, self.horizon.compacted)
@@ -83,12 +84,12 @@ impl Look<'_> {
         Ok(selection)
     }
 
-    /// Decides the compares of a transaction that only reads, and selects the keys of its ranges.
+    /// Evaluates the comparisons of a read-only transaction and selects the keys of its ranges.
     pub fn select(&self, request: TxnRequest) -> Result<(bool, Vec<Selection>), Refusal> {
         let plan = self.plan(request)?;
         let selected = plan.steps.into_iter().map(|step| {
             let Step::Range(request) = step else {
-                panic!("a transaction that writes goes through the log");
+                panic!("a write transaction must go through the log");
             };
             self.selection(&request)
         });
@@ -96,7 +97,7 @@ impl Look<'_> {
         Ok((plan.succeeded, selected?))
     }
 
-    /// Decides every compare, including nested ones, before any operation runs.
+    /// Evaluates every comparison, including nested ones, before any operation runs.
     pub fn plan(&self, request: TxnRequest) -> Result<Plan, Refusal> {
         let mut succeeded = true;
         for compare in &request.compare {
@@ -147,20 +148,20 @@ impl Look<'_> {
                 return Ok(false);
             }
         }
-        // A missing key has no value to compare, but its numbers are zeros.
+        // A missing key has no value to compare, but its numeric fields are treated as zero.
         let by_value = compare.target == CompareTarget::Value as i32;
         Ok(exists || !by_value && holds_for(compare, &KeyValue::default()))
     }
 }
 
-/// A transaction whose compares are decided.
+/// A transaction whose comparisons have been evaluated.
 pub struct Plan {
     pub succeeded: bool,
     pub steps: Vec<Step>,
 }
 
 impl Plan {
-    /// Adds all steps that will run, including nested ones.
+    /// Appends all steps that will run, including nested ones, to `steps`.
     pub fn collect<'a>(&'a self, steps: &mut Vec<&'a Step>) {
         for step in &self.steps {
             match step {
@@ -171,7 +172,7 @@ impl Plan {
     }
 }
 
-/// An operation of the branch that runs.
+/// An operation in the selected branch.
 pub enum Step {
     Range(RangeRequest),
     Put(PutRequest),
@@ -179,7 +180,7 @@ pub enum Step {
     Txn(Plan),
 }
 
-/// Returns a header with the fields that the store knows.
+/// Returns a response header with only the revision set.
 pub fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader {
         revision,
@@ -191,7 +192,7 @@ fn holds_for(compare: &Compare, kv: &KeyValue) -> bool {
     use std::cmp::Ordering::{Equal, Greater, Less};
 
     let union = compare.target_union.as_ref();
-    // A value that the request leaves out, or gives for another target, counts as zero.
+    // An operand that is missing, or that belongs to a different target, is treated as zero.
     let ordering = match CompareTarget::try_from(compare.target) {
         Ok(CompareTarget::Version) => kv.version.cmp(&match union {
             Some(TargetUnion::Version(version)) => *version,

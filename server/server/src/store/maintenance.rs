@@ -1,4 +1,4 @@
-//! The store's work in the background: it writes records to the file, and removes compacted ones.
+//! Background maintenance: flushes records to the file and removes compacted ones.
 
 use std::mem;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -11,32 +11,33 @@ use super::point::Point;
 use super::shrink::{Answer, Shrinking};
 use super::space::SPACE_BYTES_MIN;
 
-/// New records are written to the file after this time, or earlier if they have this many bytes.
+/// New records are flushed after this interval, or sooner once they reach `FLUSH_BYTES`.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 const FLUSH_BYTES: usize = 16 << 20;
-/// The applier waits if more bytes than this are not written yet: memory has a bound (rule 12).
+/// The limit on unflushed bytes. Beyond it, the applier blocks so that memory use stays bounded.
 const RECENT_BYTES_MAX: usize = 128 << 20;
-/// A round begins when the disk has space for this many times the new records, and [`SPACE_BYTES_MIN`] more. redb copies
-/// pages to change them.
+/// A flush requires free space for this multiple of the new records, plus [`SPACE_BYTES_MIN`],
+/// because redb copies pages on write.
 const SPACE_FACTOR: u64 = 4;
-/// With each commit, redb writes which pages are free: some bits for each page, which this part of the file has room for.
+/// With each commit, redb also writes its free page bitmap, which needs at most the file size
+/// divided by this value.
 const PAGES_PART: u64 = 4096;
-/// Time between two checks for free space while a write waits for it.
+/// The polling interval while a write is waiting for disk space.
 const SPACE_INTERVAL: Duration = Duration::from_millis(100);
-/// Time between two checks while there is nothing to write.
+/// The polling interval while there is nothing to write.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The keys and versions visited in one step of cleaning, while readers wait. Each version may be on a page of its
-/// own. redb copies that page to change it, and some of the pages above it.
+/// The number of keys and versions visited per cleanup step, during which readers are blocked. Each
+/// version may be on a separate page, which redb copies along with some of its ancestors.
 const CLEAN_COUNT: usize = 1024;
 const CLEAN_BYTES: u64 = CLEAN_COUNT as u64 * 2 * 4096;
 
-/// The store's thread, if it has one.
+/// A handle to the maintenance thread, if there is one.
 pub struct Maintenance {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// What others want of the store's thread.
+/// Requests to the maintenance thread.
 #[derive(Default)]
 pub struct Signal {
     orders: Mutex<Orders>,
@@ -45,15 +46,15 @@ pub struct Signal {
 
 #[derive(Default)]
 struct Orders {
-    /// Something was committed since the last round.
+    /// Whether anything was committed since the last round.
     dirty: bool,
-    /// The next round must not wait.
+    /// Whether the next round must start immediately.
     urgent: bool,
-    /// Those who wait for a smaller file.
+    /// Pending defragmentation requests.
     shrink: Vec<Answer>,
     stop: bool,
     rounds: u64,
-    /// There are no more rounds.
+    /// Whether the thread has exited.
     ended: bool,
 }
 
@@ -62,8 +63,8 @@ impl Signal {
         self.orders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until there is something to do. With `is_more` it returns at once. Returns `false` when the thread must
-    /// stop, and `None` if there is nothing to do for a while.
+    /// Waits for work, or returns immediately if `is_more` is set. Returns `Some(false)` if the
+    /// thread must stop, and `None` after an idle timeout.
     fn wait(&self, is_more: bool) -> Option<bool> {
         let mut orders = self.orders();
         if !is_more {
@@ -87,7 +88,7 @@ impl Signal {
         Some(!orders.stop)
     }
 
-    /// Asks for a smaller file at once. Drops `answer` if the thread has ended.
+    /// Requests an immediate defragmentation. Drops `answer` if the thread has exited.
     pub fn shrink(&self, answer: Answer) {
         let mut orders = self.orders();
         if !orders.ended {
@@ -97,7 +98,7 @@ impl Signal {
         }
     }
 
-    /// Returns those who have asked for a smaller file since the last call.
+    /// Takes the pending defragmentation requests.
     pub fn asked_to_shrink(&self) -> Vec<Answer> {
         mem::take(&mut self.orders().shrink)
     }
@@ -116,7 +117,7 @@ impl Signal {
 }
 
 impl Maintenance {
-    /// Creates it without a thread: the owner calls [`run`].
+    /// Creates a handle without a thread. The owner must call [`run`] itself.
     pub fn by_hand(shared: &Arc<Shared>) -> Self {
         shared.signal.end();
         Self {
@@ -125,7 +126,7 @@ impl Maintenance {
         }
     }
 
-    /// Starts the thread. It also makes the file smaller, for all who ask for that.
+    /// Starts the maintenance thread, which also handles defragmentation.
     pub fn start(shared: &Arc<Shared>) -> Self {
         let thread = std::thread::Builder::new().name("store".into()).spawn({
             let shared = Arc::clone(shared);
@@ -133,11 +134,11 @@ impl Maintenance {
         });
         Self {
             shared: Arc::clone(shared),
-            thread: Some(thread.expect("the operating system has a thread left for the store")),
+            thread: Some(thread.expect("failed to spawn the store thread")),
         }
     }
 
-    /// Tells the thread that there is something to write. Waits for the thread if it is far behind.
+    /// Notifies the thread of a commit. Blocks if too much data is unflushed.
     pub fn committed(&self, recent_bytes: usize, urgent: bool) {
         let signal = &self.shared.signal;
         let mut orders = signal.orders();
@@ -186,7 +187,7 @@ fn work(shared: &Shared, signal: &Signal, mut shrinking: Shrinking) {
         };
         match done {
             Ok(more) => is_more = more || shrinking.step(shared),
-            // The store's health has recorded the error, and ends the replica.
+            // The error has been recorded in `Health`, which stops the replica.
             Err(_) => goes_on = false,
         }
         signal.round_done();
@@ -196,9 +197,10 @@ fn work(shared: &Shared, signal: &Signal, mut shrinking: Shrinking) {
     shared.rounds.send_replace(true);
 }
 
-/// Waits until the disk has space. A full disk doesn't end the store: new records wait in memory and in the log. The
-/// space is checked before each write, because redb can't continue after a failed one. Returns `false` if the store
-/// must stop before there is space.
+/// Waits until the disk has enough space, and returns `false` if the store must stop first.
+///
+/// A full disk is not fatal, because new records remain in memory and in the log. Space is checked
+/// before each write, because redb cannot continue after a failed one.
 fn has_space(shared: &Shared, signal: &Signal) -> bool {
     loop {
         let records = shared.read().recent_bytes as u64 * SPACE_FACTOR;
@@ -222,8 +224,8 @@ pub fn run(shared: &Shared) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Writes all committed records to the file, then removes some of the compacted ones. New writes continue meanwhile,
-/// and must not pile up. Returns whether there is more to remove.
+/// Flushes all committed records, then removes one batch of compacted records so that new writes do
+/// not pile up. Returns whether more remain to be removed.
 pub fn round(shared: &Shared) -> Result<bool, StoreError> {
     flush(shared)?;
     if shared.read().is_clean() {
@@ -243,16 +245,19 @@ pub fn flush(shared: &Shared) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Writes all committed records to the file. Returns the position that the file has then, or `None` if it had it before.
+/// Writes all committed records to the file. Returns the new checkpoint, or `None` if the file was
+/// already up to date.
 pub fn write_committed(shared: &Shared) -> Result<Option<Point>, StoreError> {
-    // The write begins before the records are chosen: a restore in between would replace everything.
+    // Begin the write before collecting the records, so that a restore cannot replace them in
+    // between.
     let write = shared.disk.write()?;
     let (records, point) = {
         let state = shared.read();
         if state.durable == state.committed {
             return Ok(None);
         }
-        // All committed records are written at once: the file must have exactly the entries up to its position.
+        // Write all committed records atomically, because the file must contain exactly the entries
+        // up to its checkpoint.
         let point = state.committed.clone();
         let committed = state
             .recent
@@ -265,9 +270,11 @@ pub fn write_committed(shared: &Shared) -> Result<Option<Point>, StoreError> {
     Ok(Some(point))
 }
 
-/// Removes obsolete versions, and returns whether there is more to remove. Only versions that a durable compaction
-/// made obsolete are removed. That compaction is in the file, so the next start after a crash removes the rest. The
-/// obsolete versions of a key are removed together: a tombstone is never removed before the versions that it hides.
+/// Removes a batch of obsolete versions and returns whether more remain.
+///
+/// Only versions made obsolete by a durable compaction are removed, so that cleanup resumes after a
+/// crash. A key's obsolete versions are removed together, so that a tombstone is never removed
+/// before the versions that it hides.
 fn clean(shared: &Shared) -> Result<bool, StoreError> {
     let write = shared.disk.write()?;
     let mut dropped = Vec::new();
@@ -278,6 +285,6 @@ fn clean(shared: &Shared) -> Result<bool, StoreError> {
     }
     let mut state = shared.write();
     state.cleaned(cleaned);
-    // A later compaction may have become durable meanwhile.
+    // A later compaction may have become durable in the meantime.
     Ok(!state.is_clean())
 }

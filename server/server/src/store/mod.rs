@@ -1,11 +1,13 @@
-//! The multi-version store: every write is a new revision, and old ones stay readable until they are compacted.
+//! The multi-version (MVCC) store. Every write creates a new revision, and old revisions remain
+//! readable until they are compacted.
 //!
-//! The log is the store's journal. Applying a command changes only memory: the index and the newest records. A thread
-//! of the store writes those records to the file later, many at once, together with the log position that they belong
-//! to ([`Point`]). After a crash the file is a little behind, and the log is applied again from there.
+//! The Raft log serves as the store's journal. Applying a command changes only the in-memory index
+//! and recent records. A background thread later writes those records to the file in batches,
+//! together with a checkpoint ([`Point`]) that records their log position. After a crash, the log
+//! is replayed from the checkpoint.
 //!
-//! Reads don't go through the applier. They hold a short lock to select versions in the index and to open a view of
-//! the file. Then they read the values without the lock.
+//! Reads bypass the applier. They briefly hold a lock to select versions in the index and open a
+//! view of the file, and then read the values without the lock.
 
 mod applied;
 mod auth_commands;
@@ -94,15 +96,15 @@ use staging::Staging;
 use state::State;
 use walks::LongWalks;
 
-/// The size of the two tables of an empty store: a page each.
+/// The size of an empty store's two tables, one page each.
 const TABLES_BYTES: u64 = 2 * 4096;
 
-/// Encodes a command for the log, with the limits of this version.
+/// Encodes a command for the log, with this version's cost limits.
 pub fn encode(kind: Kind) -> Bytes {
     encode_for(None, kind)
 }
 
-/// Does the same for a command that needs rights.
+/// Encodes a command for the log on behalf of `caller`.
 pub fn encode_for(caller: Option<Caller>, kind: Kind) -> Bytes {
     let command = Command {
         limits: budget::limits(&kind),
@@ -112,13 +114,13 @@ pub fn encode_for(caller: Option<Caller>, kind: Kind) -> Bytes {
     command.encode_to_vec().into()
 }
 
-/// The store, which the library's applier owns.
+/// The store. It is owned by the library's applier.
 pub struct Store {
     reader: Reader,
     maintenance: Maintenance,
-    /// A snapshot that was read, and takes effect with the next commit.
+    /// A restored snapshot that takes effect at the next commit.
     restored: Option<Restored>,
-    /// Only a store in a directory stages snapshots.
+    /// Set only for a store in a directory.
     staging: Option<Arc<Staging>>,
 }
 
@@ -131,12 +133,12 @@ pub struct Reader {
 struct Shared {
     state: RwLock<State>,
     disk: Disk,
-    /// Changes after each round of the store's thread. Whether that was the last one.
+    /// Updated after each maintenance round. The value is `true` once the thread has exited.
     rounds: watch::Sender<bool>,
     long_walks: LongWalks,
-    /// The newest committed revision, for those who wait for it.
+    /// The latest committed revision.
     newest: watch::Sender<i64>,
-    /// When the first lease ends.
+    /// The earliest lease deadline.
     first_lease_end: watch::Sender<Option<u64>>,
     signal: Signal,
 }
@@ -159,7 +161,7 @@ impl Shared {
         self.disk.health()
     }
 
-    /// Tells those who wait what is committed now.
+    /// Notifies subscribers of a commit.
     fn announce(&self, revision: i64, first_lease_end: Option<u64>) {
         replace(&self.newest, revision);
         replace(&self.first_lease_end, first_lease_end);
@@ -171,20 +173,24 @@ fn replace<T: PartialEq + Copy>(sender: &watch::Sender<T>, value: T) {
 }
 
 impl Store {
-    /// Opens the store in `path`, or creates an empty one. Reads the whole file, and checks it.
+    /// Opens the store at `path`, or creates an empty one. Reads and verifies the entire file.
     ///
     /// # Errors
-    /// If it is in use, damaged, of a newer format, or the disk refuses.
+    ///
+    /// Returns an error if the file is in use, is corrupt or has a newer format, or on an I/O
+    /// error.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         Self::in_directory(Disk::open(path)?, path)
     }
 
-    /// Does the same for a server, and sets space aside beside the file, for when the disk is full.
+    /// Opens the store like [`open`](Self::open), and reserves disk space for use when the disk is
+    /// full.
     ///
     /// # Errors
-    /// The same as those of [`open`](Self::open).
+    ///
+    /// Fails like [`open`](Self::open).
     pub fn open_with_reserve(path: &Path) -> Result<Self, StoreError> {
-        // The reserve comes first: on a full disk, the start may need some of it.
+        // Handle the reserve first, because opening the store on a full disk may need part of it.
         let space = Space::with_reserve(path);
         Self::in_directory(Disk::open_in(space, path)?, path)
     }
@@ -195,10 +201,12 @@ impl Store {
         Ok(store)
     }
 
-    /// Creates a store in memory, for tests and simulations. Its file part changes only by [`flush`](Self::flush).
+    /// Creates an in-memory store for tests and simulations. It has no background thread, so
+    /// records are written only by [`flush`](Self::flush).
     ///
     /// # Errors
-    /// Never in practice: memory doesn't fail.
+    ///
+    /// Does not fail in practice.
     pub fn in_memory() -> Result<Self, StoreError> {
         Self::on(
             Path::new("(in memory)"),
@@ -206,11 +214,12 @@ impl Store {
         )
     }
 
-    /// Opens a store on a disk of your own, for simulations. Its file part changes only by [`flush`](Self::flush).
-    /// Error messages name it `path`.
+    /// Opens a store on a custom backend, for simulations. It has no background thread, so records
+    /// are written only by [`flush`](Self::flush). `path` is used in error messages.
     ///
     /// # Errors
-    /// The same as those of [`open`](Self::open).
+    ///
+    /// Fails like [`open`](Self::open).
     pub fn on(path: &Path, backend: impl redb::StorageBackend) -> Result<Self, StoreError> {
         Self::without_thread(Disk::on(path, backend, disk::CACHE_BYTES)?)
     }
@@ -244,12 +253,12 @@ impl Store {
         })
     }
 
-    /// Returns a handle for reading, which doesn't need the applier.
+    /// Returns a read handle that is independent of the applier.
     pub fn reader(&self) -> Reader {
         self.reader.clone()
     }
 
-    /// Returns the revision of the last applied command, also before its batch is committed.
+    /// Returns the revision of the last applied command, even if its batch is not committed yet.
     pub fn revision(&self) -> u64 {
         self.shared().read().revision.unsigned_abs()
     }
@@ -264,10 +273,12 @@ impl Store {
         deleted.map(|(_, record)| record.key.clone()).collect()
     }
 
-    /// Applies an encoded command. `time` is that of its entry, in nanoseconds since 1970.
+    /// Applies an encoded command. `time` is the entry's timestamp in nanoseconds since the Unix
+    /// epoch.
     ///
     /// # Errors
-    /// If the command is rejected, or the store has failed.
+    ///
+    /// Returns an error if the command is rejected or the store has failed.
     pub fn execute(
         &mut self,
         position: Position,
@@ -276,7 +287,7 @@ impl Store {
     ) -> Result<Applied, Refusal> {
         assert!(
             self.restored.is_none(),
-            "a restored snapshot is committed before anything is applied to it"
+            "a restored snapshot must be committed before commands are applied"
         );
         let shared = self.shared();
         let mut state = shared.write();
@@ -296,10 +307,11 @@ impl Store {
         execute::apply(&mut state, &shared.disk, time, kind, Budget::new(limits))
     }
 
-    /// Makes everything committed durable, and removes what was compacted.
+    /// Makes all committed records durable and removes compacted ones.
     ///
     /// # Errors
-    /// If the disk refuses.
+    ///
+    /// Returns an error if the file cannot be written.
     pub fn flush(&self) -> Result<(), StoreError> {
         maintenance::run(&self.reader.shared)
     }
@@ -374,19 +386,21 @@ impl DurableStateMachine for Store {
 }
 
 impl Reader {
-    /// Reads a range at the newest revision, or at the one that the request names. Returns the page and the store's
-    /// revision.
+    /// Reads a range at the requested revision, or at the latest one by default. Returns the result
+    /// and the store's current revision.
     ///
     /// # Errors
-    /// If the revision is compacted or in the future, or the stored data is damaged.
+    ///
+    /// Returns an error if the revision is compacted or in the future, or the store is corrupt.
     pub fn range(&self, request: &RangeRequest) -> Result<(Page, i64), Refusal> {
         self.range_if(request, |_| Ok(()))
     }
 
-    /// Does the same for a caller that needs the right to it.
+    /// Reads a range on behalf of `caller`.
     ///
     /// # Errors
-    /// The same as those of [`range`](Self::range), and if the caller may not read all of it.
+    ///
+    /// Fails like [`range`](Self::range), and also if the caller may not read the entire range.
     pub fn range_for(
         &self,
         caller: &Caller,
@@ -410,7 +424,8 @@ impl Reader {
         permit(&state)?;
         let horizon = Horizon::at(&state.committed);
         let selection = Selection::new(&state, request, horizon)?;
-        // The view is opened under the lock, so it has every record of the index that isn't in memory.
+        // The view is opened under the lock, so it contains every indexed record that is not in
+        // memory.
         let view = self.shared.disk.view()?;
         drop(state);
         drop(turn);
@@ -418,14 +433,17 @@ impl Reader {
         Ok((page, horizon.revision))
     }
 
-    /// Answers a caller's transaction that only reads. It has the same limits as one in the log.
+    /// Runs a read-only transaction on behalf of `caller`, with the same limits as a transaction in
+    /// the log.
     ///
     /// # Errors
-    /// If a revision is compacted or in the future, the limits don't suffice, the stored data is damaged, or the caller may not
-    /// read all that it asks for.
+    ///
+    /// Returns an error if a revision is compacted or in the future, a limit is exceeded, the store
+    /// is corrupt, or the caller lacks a permission.
     ///
     /// # Panics
-    /// If the transaction writes.
+    ///
+    /// Panics if the transaction contains a write.
     pub fn txn(&self, caller: &Caller, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
         let permit = |state: &State| state.auth.rights(caller)?.txn(state, request);
         let view = LazyView::new(&self.shared.disk);
@@ -441,7 +459,8 @@ impl Reader {
             budget: &budget,
         };
         let (succeeded, selected) = look.select(request.clone())?;
-        // The view is opened under the lock, as above. The values are read without it, so a long read delays nobody.
+        // Open the view under the lock, but read the values without it, so that a long read does
+        // not block writes.
         let view = view.open()?;
         drop(state);
         drop(turn);
@@ -459,38 +478,39 @@ impl Reader {
         })
     }
 
-    /// Returns a view of everything committed.
+    /// Returns a view of all committed data.
     ///
     /// # Errors
-    /// If the stored data can't be read.
+    ///
+    /// Returns an error if the store cannot be read.
     pub fn view(&self) -> io::Result<StoreView> {
         let state = self.shared.read();
         let view = self.shared.disk.view()?;
         Ok(StoreView::committed(&state, view))
     }
 
-    /// Returns the failure after which the store can't continue, if there is one. The store then refuses everything,
-    /// and its replica must stop.
+    /// Returns the store's fatal error, if any. A failed store rejects all requests, and its
+    /// replica must stop.
     pub fn failure(&self) -> Option<StoreError> {
         self.shared.health().failure().cloned()
     }
 
-    /// Waits until the store has failed, and returns the failure.
+    /// Waits until the store fails and returns the error.
     pub async fn failed(&self) -> StoreError {
         self.shared.health().failed().await
     }
 
-    /// Returns the newest revision.
+    /// Returns the latest revision.
     pub fn revision(&self) -> i64 {
         self.shared.read().committed.revision
     }
 
-    /// Returns the compacted revision. Reads below it are refused.
+    /// Returns the compaction revision. Reads below it are rejected.
     pub fn compacted(&self) -> i64 {
         self.shared.read().committed.compacted
     }
 
-    /// Returns the users, the roles and their rights.
+    /// Returns the users, roles and permissions.
     pub fn auth(&self) -> Arc<Auth> {
         self.shared.read().auth.clone()
     }
@@ -500,23 +520,24 @@ impl Reader {
         self.shared.read().committed.registry.members.clone()
     }
 
-    /// Returns the bytes of all records that aren't compacted away.
+    /// Returns the total size of all records that compaction has not removed.
     pub fn bytes(&self) -> u64 {
         self.shared.read().bytes
     }
 
-    /// Returns the bytes that count for the quota: those of the records, and the memory of the leases.
+    /// Returns the size that counts against the quota: the records plus the memory used by leases.
     pub fn quota_bytes(&self) -> u64 {
         let state = self.shared.read();
         state.bytes + state.leases.bytes()
     }
 
-    /// Returns the bytes of the file that are in use. As in etcd, these are some even if the store is empty.
+    /// Returns the number of bytes in use in the file. As in etcd, this is nonzero even for an
+    /// empty store.
     pub fn used_bytes(&self) -> u64 {
         self.quota_bytes() + TABLES_BYTES
     }
 
-    /// Returns the times that commits to the file take.
+    /// Returns the commit latency histogram.
     pub fn commit_seconds(&self) -> prometheus::Histogram {
         self.shared.disk.health().commit_seconds.clone()
     }
@@ -526,22 +547,22 @@ impl Reader {
         self.shared.disk.file_bytes()
     }
 
-    /// Returns whether the disk is full. Puts must be refused then.
+    /// Returns whether the disk is full, in which case puts must be rejected.
     pub fn is_full(&self) -> bool {
         self.shared.disk.space().is_full()
     }
 
-    /// Returns the revision of the newest compaction that is finished in the file.
+    /// Returns the latest compaction revision whose records have been removed from the file.
     pub fn cleaned(&self) -> i64 {
         self.shared.read().cleaned
     }
 
-    /// Waits until the file is free of the records that the compaction at `revision` made obsolete. Returns `false`
-    /// if the store is closed or fails before.
+    /// Waits until the records made obsolete by the compaction at `revision` have been removed from
+    /// the file. Returns `false` if the store is closed or fails first.
     pub async fn wait_cleaned(&self, revision: i64) -> bool {
         let mut rounds = self.shared.rounds.subscribe();
         loop {
-            // This comes before the checks, so that no round in between is missed.
+            // Mark the value as seen before checking, so that no round is missed.
             let is_closed = *rounds.borrow_and_update();
             if self.failure().is_some() {
                 return false;
@@ -555,7 +576,8 @@ impl Reader {
         }
     }
 
-    /// Makes the file as small as its records allow, while reads and writes go on. Returns `None` if the store is closed.
+    /// Defragments the file without blocking reads or writes. Returns `None` if the store is
+    /// closed.
     pub async fn shrink(&self) -> Option<Result<(), ShrinkError>> {
         let (answer, answered) = oneshot::channel();
         self.shared.signal.shrink(answer);

@@ -1,35 +1,35 @@
-//! The position that the store's file has reached: a record that changes in one transaction with the data.
+//! The store's checkpoint, which records how much of the log the file contains.
 
 use bytes::Bytes;
 use little_raft::raw::{LibraryState, Position};
 
 use super::registry::Registry;
 
-/// The newest format of the file.
+/// The current file format version.
 pub const FORMAT: u32 = 2;
-/// The value before the first compaction. It is below every revision that can be compacted: even 0 can be, once, as
-/// in etcd.
+/// The compaction revision before the first compaction. It is negative because, as in etcd, even
+/// revision 0 can be compacted once.
 pub const NEVER_COMPACTED: i64 = -1;
 
-/// The position that the store has reached, which is stored in one transaction with the records.
+/// The store's log position and metadata, written atomically with the records.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Point {
     /// The last log entry that the store has applied.
     pub position: Position,
-    /// The library's own state, which the library needs after a restart.
+    /// State that the library needs after a restart.
     pub library: LibraryState,
-    /// The newest revision.
+    /// The latest revision.
     pub revision: i64,
-    /// Reads below this revision are refused.
+    /// The compaction revision. Reads below it are rejected.
     pub compacted: i64,
-    /// A checksum over all writes ever, the same on every replica at one revision.
+    /// A running checksum of all writes, which is the same on every replica at a given revision.
     pub history: u32,
-    /// What the store keeps beside its keys. It is in a record of its own.
+    /// The members, leases, users and roles, which are stored in a separate record.
     pub registry: Registry,
 }
 
 impl Default for Point {
-    /// Returns the point of an empty store. It is at revision 1, as in etcd.
+    /// Returns the checkpoint of an empty store, which is at revision 1 as in etcd.
     fn default() -> Self {
         Self {
             position: Position::default(),
@@ -43,7 +43,7 @@ impl Default for Point {
 }
 
 impl Point {
-    /// Encodes format, fields, and their CRC-32C. Integers are little-endian.
+    /// Encodes the format version, the fields and their CRC-32C. Integers are little-endian.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + self.library.0.len());
         out.extend_from_slice(&FORMAT.to_le_bytes());
@@ -57,7 +57,7 @@ impl Point {
         out
     }
 
-    /// Decodes the output of [`encode`](Self::encode). Returns `None` for anything else.
+    /// Decodes the output of [`encode`](Self::encode). Returns `None` if the input is invalid.
     pub fn decode(stored: &[u8]) -> Option<Self> {
         let (body, checksum) = stored.split_last_chunk::<4>()?;
         if crc32c::crc32c(body) != u32::from_le_bytes(*checksum) {
@@ -79,7 +79,8 @@ impl Point {
         })
     }
 
-    /// Returns the format of an encoded point, which may be newer than ours.
+    /// Returns the format version of an encoded checkpoint, which may be newer than the supported
+    /// one.
     pub fn format(stored: &[u8]) -> Option<u32> {
         stored
             .first_chunk::<4>()

@@ -1,4 +1,4 @@
-//! Range requests: the keys that a request selects, their order, and how much of them it returns.
+//! Range requests: key selection, sorting and limits.
 
 use bytes::Bytes;
 use little_raft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -17,16 +17,17 @@ use super::state::State;
 /// The revisions that a reader can see.
 #[derive(Clone, Copy, Debug)]
 pub struct Horizon {
-    /// The newest revision.
+    /// The latest revision.
     pub revision: i64,
-    /// The newest revision that a request may name. Within a writing transaction it is behind `revision`.
+    /// The latest revision that a request may specify. Within a write transaction, it is less than
+    /// `revision`.
     pub nameable: i64,
     /// The oldest revision that can still be read.
     pub compacted: i64,
 }
 
 impl Horizon {
-    /// Returns what every reader sees at `point`.
+    /// Returns the revisions visible at `point`.
     pub fn at(point: &Point) -> Self {
         Self {
             revision: point.revision,
@@ -35,7 +36,8 @@ impl Horizon {
         }
     }
 
-    /// Returns the revision at which a request for `asked` reads. Anything below 1 stands for the newest one.
+    /// Returns the revision to read for the requested revision `asked`. A value below 1 means the
+    /// latest revision.
     pub fn resolve(self, asked: i64) -> Result<i64, Refusal> {
         if asked > self.nameable {
             return Err(Refusal::FutureRevision);
@@ -48,16 +50,16 @@ impl Horizon {
     }
 }
 
-/// A version of a key that a request selected.
+/// A key version selected by a request.
 pub struct Found {
     version: Version,
-    /// The key, if the request wants no value. Then the record isn't read.
+    /// The key, for a keys-only request. The record is then not read.
     key: Option<Box<[u8]>>,
-    /// The record, if it is read already, or wasn't on disk yet.
+    /// The record, if it has already been read or was still in memory when selected.
     record: Option<Box<Record>>,
 }
 
-/// The keys that a request selected at one moment, in order. It is used without the store's lock.
+/// The keys that a request selected, in order. They can be read without holding the store's lock.
 pub struct Selection {
     request: RangeRequest,
     found: Vec<Found>,
@@ -65,19 +67,19 @@ pub struct Selection {
     count: i64,
 }
 
-/// The answer to a range request.
+/// The result of a range request.
 #[derive(Debug, Default, PartialEq)]
 pub struct Page {
     /// The keys with their values, up to the limit.
     pub kvs: Vec<KeyValue>,
-    /// Whether the limit left some keys out.
+    /// Whether the limit excluded some keys.
     pub more: bool,
     /// The number of keys in the range, regardless of filters and limit.
     pub count: i64,
 }
 
 impl Page {
-    /// Converts the page into an answer at this revision, as a part of a transaction's answer.
+    /// Converts the result to a range response at `revision`, for use in a transaction response.
     pub fn response(self, revision: i64) -> RangeResponse {
         let Self { kvs, more, count } = self;
         RangeResponse {
@@ -90,10 +92,11 @@ impl Page {
 }
 
 impl Selection {
-    /// Selects keys at the newest revision of `horizon`, or at the one that the request names.
+    /// Selects keys at the requested revision, or at the latest revision of `horizon` by default.
     ///
     /// # Errors
-    /// If the revision is compacted or in the future.
+    ///
+    /// Returns an error if the revision is compacted or in the future.
     pub fn new(state: &State, request: &RangeRequest, horizon: Horizon) -> Result<Self, Refusal> {
         let revision = horizon.resolve(request.revision)?;
         let range = KeyRange {
@@ -120,15 +123,16 @@ impl Selection {
         Ok(selection)
     }
 
-    /// Returns the number of keys that it keeps.
+    /// Returns the number of selected keys.
     pub fn len(&self) -> usize {
         self.found.len()
     }
 
-    /// Chooses the keys to read, and pays for them.
+    /// Determines which keys to read and charges `budget` for them.
     ///
     /// # Errors
-    /// If `budget` doesn't suffice.
+    ///
+    /// Returns an error if the budget is exceeded.
     pub fn choose(mut self, budget: &Budget) -> Result<Self, Refusal> {
         if !self.is_by_value() {
             self.cut();
@@ -141,7 +145,8 @@ impl Selection {
     /// Reads the chosen keys.
     ///
     /// # Errors
-    /// If a record can't be read or is damaged.
+    ///
+    /// Returns an error if a record is unreadable or corrupt.
     pub fn read(mut self, view: &DiskView) -> Result<Page, StoreError> {
         if self.is_by_value() {
             self.cut_by_value(view)?;
@@ -161,8 +166,8 @@ impl Selection {
         self.request.sort_target == SortTarget::Value as i32
     }
 
-    /// Sorts the keys by their values and applies the limit. All values must be read for that, and they may be far larger
-    /// than the answer. So it keeps few more than the answer has.
+    /// Sorts the keys by value and applies the limit. This reads all values, which may be far
+    /// larger than the response, so only about twice the limit is kept in memory.
     fn cut_by_value(&mut self, view: &DiskView) -> Result<(), StoreError> {
         let kept_max = limit(&self.request).saturating_mul(2);
         let all = std::mem::take(&mut self.found);
@@ -198,7 +203,7 @@ impl Selection {
         };
         let found = &mut self.found;
         match target {
-            // The index gives the keys in this order.
+            // The index already yields the keys in this order.
             SortTarget::Key if !descending => {}
             SortTarget::Key => found.reverse(),
             SortTarget::Version => found.sort_by(by(|version| version.version)),
@@ -220,7 +225,7 @@ impl Found {
         }
     }
 
-    /// Creates one for a request that wants no value: the index knows all the rest.
+    /// Creates an entry for a keys-only request, which the index alone can answer.
     pub fn without_value(key: &[u8], version: Version) -> Self {
         Self {
             version,
@@ -229,13 +234,13 @@ impl Found {
         }
     }
 
-    /// Returns about how many bytes its answer takes.
+    /// Returns the approximate size of this key in the response.
     pub fn bytes(&self) -> usize {
         let key = self.key.as_ref();
         key.map_or(self.version.bytes as usize, |key| HEADER_BYTES + key.len())
     }
 
-    /// Reads the record. The view must be from the moment at which it was selected.
+    /// Reads the record. `view` must have been opened when the version was selected.
     pub fn record(mut self, view: &DiskView) -> Result<(Revision, Record), StoreError> {
         Ok((self.version.revision(), self.take_record(view)?))
     }
@@ -251,7 +256,7 @@ impl Found {
         self.record.as_ref().map_or(&[], |record| &record.value)
     }
 
-    /// Reads the key. The view must be from the moment at which it was selected.
+    /// Reads the key and value. `view` must have been opened when the version was selected.
     pub fn key_value(mut self, keys_only: bool, view: &DiskView) -> Result<KeyValue, StoreError> {
         if let Some(key) = self.key {
             return Ok(self.version.without_value(key.into()));
@@ -265,7 +270,7 @@ impl Found {
     }
 }
 
-/// Returns the most keys that the answer may have.
+/// Returns the maximum number of keys in the response.
 pub fn limit(request: &RangeRequest) -> usize {
     match usize::try_from(request.limit) {
         Ok(0) | Err(_) => usize::MAX,
@@ -273,8 +278,8 @@ pub fn limit(request: &RangeRequest) -> usize {
     }
 }
 
-/// Returns how many keys to select. The limit applies here only if the answer is in the order of keys. One key more
-/// than the limit shows whether there are more.
+/// Returns how many keys to select. The limit can be applied during selection only if the response
+/// is in key order. One extra key is selected to detect whether there are more.
 pub fn wanted(request: &RangeRequest) -> usize {
     if request.count_only {
         return 0;

@@ -1,5 +1,5 @@
-//! A range in pieces, all at one revision. A client can read any number of keys so, while only one piece of them is in
-//! memory.
+//! Reads a range in chunks at a single revision, so that a client can read any number of keys with
+//! only one chunk in memory.
 
 use bytes::Bytes;
 use little_raft_api::etcdserverpb::{RangeRequest, RangeResponse};
@@ -12,15 +12,15 @@ use super::look::header;
 use super::range::{Found, Horizon, limit};
 use crate::command::Caller;
 
-/// A piece ends once it has so many bytes.
+/// The target size of a chunk in bytes.
 pub const PIECE_BYTES: usize = 256 << 10;
 
-/// A range that is read in pieces.
+/// A range that is read in chunks.
 pub struct RangeStream {
     reader: Reader,
-    /// The newest revision when it began.
+    /// The store's revision when the stream was opened.
     newest: i64,
-    /// The request for the keys that are left. It names a revision.
+    /// The request for the remaining keys, pinned to a revision.
     rest: RangeRequest,
     /// The number of keys that may still be returned.
     left: usize,
@@ -28,22 +28,24 @@ pub struct RangeStream {
     count: i64,
 }
 
-/// The keys of the next piece.
+/// The keys of the next chunk.
 struct Selected {
     found: Vec<Found>,
-    /// The first key behind them, if there is one.
+    /// The first key after this chunk, if any.
     next: Option<Bytes>,
-    /// The number of keys behind them, if this is the last piece.
+    /// The number of keys after this chunk, if it is the last one.
     not_returned: i64,
     view: DiskView,
 }
 
 impl Reader {
-    /// Begins to read a range in pieces, at the newest revision or at the one that the request names. The caller needs the
-    /// right to it only now.
+    /// Opens a chunked read at the requested revision, or at the latest one by default. Permissions
+    /// are checked only once, here.
     ///
     /// # Errors
-    /// If the revision is compacted or in the future, or the caller may not read all of the range.
+    ///
+    /// Returns an error if the revision is compacted or in the future, or the caller may not read
+    /// the entire range.
     pub fn range_stream(
         &self,
         caller: &Caller,
@@ -71,20 +73,21 @@ impl Reader {
 }
 
 impl RangeStream {
-    /// Returns the newest revision when it began.
+    /// Returns the store's revision when the stream was opened.
     pub fn revision(&self) -> i64 {
         self.newest
     }
 
-    /// Returns whether the rest of it takes long to read.
+    /// Returns whether the remaining range is expensive to read.
     pub fn is_long(&self) -> bool {
         self.reader.is_long_range(&self.rest)
     }
 
-    /// Reads the next piece. The last one has a header, and the number of all keys in the range.
+    /// Reads the next chunk. The last chunk has a header and the total number of keys in the range.
     ///
     /// # Errors
-    /// If the revision has been compacted meanwhile, or the stored data is damaged.
+    ///
+    /// Returns an error if the revision has since been compacted or the store is corrupt.
     pub fn next(&mut self) -> Result<RangeResponse, Refusal> {
         let selected = self.select()?;
         let mut piece = RangeResponse::default();

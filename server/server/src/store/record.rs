@@ -5,12 +5,12 @@ use std::fmt;
 use bytes::Bytes;
 use little_raft_api::mvccpb::KeyValue;
 
-/// The revision of one write: the store's revision, and the number of the write within its request.
+/// The revision of one write: the store revision and the write's position within its request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision {
-    /// Rises by one with each writing request.
+    /// Incremented by each request that writes.
     pub main: i64,
-    /// Counts the writes of one request from zero.
+    /// The zero-based position of the write within its request.
     pub sub: u32,
 }
 
@@ -33,7 +33,7 @@ impl fmt::Display for Revision {
     }
 }
 
-/// One version of one key. A deleted key has a version too, its tombstone.
+/// One version of a key. A deletion is recorded as a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The key.
@@ -42,17 +42,17 @@ pub struct Record {
     pub value: Bytes,
     /// The revision at which the key was last created; 0 in a tombstone.
     pub create: i64,
-    /// The number of writes since then; 0 in a tombstone.
+    /// The number of writes since the key was created; 0 in a tombstone.
     pub version: i64,
-    /// The lease it is bound to, or 0.
+    /// The attached lease, or 0.
     pub lease: i64,
 }
 
-/// The bytes of a record without its key and value.
+/// The size of an encoded record, excluding its key and value.
 pub const HEADER_BYTES: usize = 4 + 8 + 8 + 8 + 4;
 
 impl Record {
-    /// Creates the record of a deletion.
+    /// Creates a tombstone.
     pub fn tombstone(key: Bytes) -> Self {
         Self {
             key,
@@ -63,17 +63,17 @@ impl Record {
         }
     }
 
-    /// Returns whether this is the record of a deletion.
+    /// Returns whether this record is a tombstone.
     pub fn is_tombstone(&self) -> bool {
         self.version == 0
     }
 
-    /// Returns the bytes that the record counts for in the quota.
+    /// Returns the size of the record for quota purposes.
     pub fn bytes(&self) -> usize {
         HEADER_BYTES + self.key.len() + self.value.len()
     }
 
-    /// Converts the record into the form that clients get.
+    /// Converts the record to the `KeyValue` message that clients receive.
     pub fn into_key_value(self, revision: Revision) -> KeyValue {
         KeyValue {
             key: self.key,
@@ -85,8 +85,9 @@ impl Record {
         }
     }
 
-    /// Appends the encoded record: CRC-32C of the revision and all that follows, create revision, version, lease, key
-    /// length, key, value. Integers are little-endian.
+    /// Appends the encoded record to `out`: checksum, create revision, version, lease, key length,
+    /// key and value. The checksum is the CRC-32C of the revision and the remaining fields.
+    /// Integers are little-endian.
     pub fn encode(&self, revision: Revision, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(&[0; 4]);
@@ -94,7 +95,7 @@ impl Record {
         out.extend_from_slice(&self.version.to_le_bytes());
         out.extend_from_slice(&self.lease.to_le_bytes());
         let key_length =
-            u32::try_from(self.key.len()).expect("requests are far smaller than 4 GiB");
+            u32::try_from(self.key.len()).expect("key should be smaller than 4 GiB");
         out.extend_from_slice(&key_length.to_le_bytes());
         out.extend_from_slice(&self.key);
         out.extend_from_slice(&self.value);
@@ -102,8 +103,8 @@ impl Record {
         out[start..start + 4].copy_from_slice(&checksum.to_le_bytes());
     }
 
-    /// Decodes the output of [`encode`](Self::encode). Returns `None` for anything else, and for a record of another
-    /// revision.
+    /// Decodes the output of [`encode`](Self::encode). Returns `None` if the input is invalid or
+    /// belongs to a different revision.
     pub fn decode(revision: Revision, stored: &[u8]) -> Option<Self> {
         let (expected, rest) = stored.split_first_chunk::<4>()?;
         if checksum(revision, rest) != u32::from_le_bytes(*expected) {
@@ -124,7 +125,8 @@ impl Record {
     }
 }
 
-/// Returns the checksum of a record. The revision is part of it, so that a record in the wrong place is noticed.
+/// Returns the checksum of a record. It includes the revision, so that a misplaced record is
+/// detected.
 fn checksum(revision: Revision, rest: &[u8]) -> u32 {
     let crc = crc32c::crc32c(&revision.main.to_le_bytes());
     let crc = crc32c::crc32c_append(crc, &revision.sub.to_le_bytes());

@@ -1,4 +1,4 @@
-//! What the store keeps beside its keys: the members' attributes, users with their rights, and leases.
+//! The store's data other than keys: member attributes, leases, users and roles.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,17 +8,18 @@ use rpds::RedBlackTreeMapSync;
 
 use crate::command::{Auth, Lease, MemberAttributes, StoredRegistry};
 
-/// The name and client URLs of each member, by member id. Each member proposes its own when it starts, as in etcd.
+/// The name and client URLs of each member, by member ID. As in etcd, each member publishes its own
+/// at startup.
 pub type Attributes = BTreeMap<u64, MemberAttributes>;
 
-/// Everything that the store keeps beside its keys. A clone costs little, since it shares the content.
+/// The store's data other than keys. Cloning is cheap, because the contents are shared.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Registry {
     /// The members' attributes.
     pub members: Arc<Attributes>,
-    /// The users, the roles and their rights.
+    /// The users, roles and permissions.
     pub auth: Arc<Auth>,
-    /// The leases by id.
+    /// The leases by ID.
     pub leases: RedBlackTreeMapSync<i64, Lease>,
 }
 
@@ -36,7 +37,7 @@ impl Registry {
         stored
     }
 
-    /// Decodes the output of [`encode`](Self::encode). Returns `None` for anything else.
+    /// Decodes the output of [`encode`](Self::encode). Returns `None` if the input is invalid.
     pub fn decode(stored: &[u8]) -> Option<Self> {
         let (body, checksum) = stored.split_last_chunk::<4>()?;
         if crc32c::crc32c(body) != u32::from_le_bytes(*checksum) {

@@ -1,4 +1,5 @@
-//! Replaces all that the store has by a snapshot. That takes two steps, because only the commit tells the snapshot's place in the log.
+//! Replaces the store's contents with a snapshot. This takes two steps, because the snapshot's log
+//! position is known only at the next commit.
 
 use std::io::{self, Read};
 use std::mem;
@@ -13,29 +14,31 @@ use super::snapshot::{SnapshotReader, fill};
 use super::staging::{NewFile, RECEIVED};
 use super::state::State;
 
-/// The most bytes of the name of a received file.
+/// The maximum length of a staged file's name, in bytes.
 const NAME_BYTES_MAX: u64 = 256;
 
-/// A snapshot that was read, and takes effect with the next commit.
+/// A restored snapshot that takes effect at the next commit.
 pub(super) enum Restored {
-    /// Its records are in an open write to the store's file.
+    /// The records are in an uncommitted write to the store file.
     Written(Box<(DiskWrite, State)>),
-    /// Its records went into a file of their own while they arrived (`staging.rs`).
+    /// The records were written to a separate file as they arrived (`staging.rs`).
     Staged(Box<NewFile>),
 }
 
 impl Store {
-    /// Replaces everything: by these records, oldest first, and by `point` with all that belongs to them. It takes effect
-    /// with the next commit, like [`restore`](little_raft::raw::RawStateMachine::restore).
+    /// Replaces the store's contents with `records`, which must be ordered oldest first, and the
+    /// metadata in `point`. Like [`restore`](little_raft::raw::RawStateMachine::restore), it takes
+    /// effect at the next commit.
     ///
     /// # Errors
-    /// If a record can't be read, or the disk refuses.
+    ///
+    /// Returns an error if a record cannot be read or the file cannot be written.
     pub fn replace(
         &mut self,
         point: Point,
         records: impl Iterator<Item = io::Result<(Revision, Record)>>,
     ) -> io::Result<()> {
-        // Only one write can be open.
+        // Only one write transaction can be open at a time.
         self.restored = None;
         let write = self.shared().disk.write()?;
         write.clear()?;
@@ -44,7 +47,7 @@ impl Store {
         Ok(())
     }
 
-    /// Reads a snapshot, or the name of one that is staged.
+    /// Reads a snapshot, or the name of a staged one.
     pub(super) fn begin_restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         self.restored = None;
         let mut head = Vec::new();
@@ -59,7 +62,8 @@ impl Store {
         self.replace(reader.point().clone(), reader)
     }
 
-    /// Readers have the new state with its records, or the old state with the records as they were then.
+    /// Commits a restored snapshot. Readers see either the old state with the old records, or the
+    /// new state with the new records.
     pub(super) fn finish_restore(
         &self,
         restored: Restored,
@@ -79,14 +83,15 @@ impl Store {
             Restored::Staged(mut file) => {
                 let point = file.state.place_at(upto, library);
                 file.disk.write()?.commit(point)?;
-                // Until this is dropped, the store's thread writes nothing to the old file.
+                // Block the maintenance thread from writing to the old file.
                 let _held = disk.write()?;
                 self.switch_to(file.state, || Ok(disk.replace(&file.disk, &file.path)?))
             }
         }
     }
 
-    /// Shows readers another state, together with the records that `show_records` gives them.
+    /// Atomically switches readers to a new state. `show_records` makes the matching records
+    /// visible.
     fn switch_to(
         &self,
         state: State,
@@ -97,7 +102,7 @@ impl Store {
         show_records()?;
         let former = mem::replace(&mut *current, state);
         drop(current);
-        // That takes long, so readers don't wait for it.
+        // Dropping the old state is slow, so do it outside the lock.
         drop(former);
         self.shared().announce(revision, first_lease_end);
         Ok(())

@@ -1,4 +1,4 @@
-//! Who may do what: users have roles, and roles have rights to ranges of keys.
+//! Role-based access control: users have roles, and roles have permissions on key ranges.
 
 use std::ops::Range;
 
@@ -15,32 +15,32 @@ use super::state::State;
 use crate::command::command::Kind;
 use crate::command::{Auth, Caller, Role, User};
 
-/// The user, and the role, that may do everything.
+/// The name of the superuser and of its role.
 pub const ROOT: &str = "root";
 
-/// The error of a request about users and roles, or of one without the right to it.
+/// An authentication, authorization or user management error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AuthRefusal {
-    /// Rights can only be enabled once there is the user root.
+    /// Authentication cannot be enabled without a root user.
     #[error("etcdserver: root user does not exist")]
     NoRoot,
-    /// Rights can only be enabled once the user root has the role root.
+    /// Authentication cannot be enabled until the root user has the root role.
     #[error("etcdserver: root user does not have root role")]
     PowerlessRoot,
-    /// There is a user with this name.
+    /// A user with this name already exists.
     #[error("etcdserver: user name already exists")]
     UserExists,
-    /// The name is missing, or the caller is nobody that is known.
+    /// The user name is empty, or the caller is unauthenticated.
     #[error("etcdserver: user name is empty")]
     NoUser,
     /// No user has this name.
     #[error("etcdserver: user name not found")]
     UserNotFound,
-    /// There is a role with this name.
+    /// A role with this name already exists.
     #[error("etcdserver: role name already exists")]
     RoleExists,
-    /// The name of the role is missing.
+    /// The role name is empty.
     #[error("etcdserver: role name is empty")]
     NoRole,
     /// No role has this name.
@@ -49,37 +49,37 @@ pub enum AuthRefusal {
     /// The user doesn't have the role.
     #[error("etcdserver: role is not granted to the user")]
     RoleNotGranted,
-    /// The request has no permission.
+    /// The request does not specify a permission.
     #[error("etcdserver: permission not given")]
     NoPermission,
     /// The role doesn't have the permission.
     #[error("etcdserver: permission is not granted to the role")]
     PermissionNotGranted,
-    /// The caller has no right to this.
+    /// The caller lacks the required permission.
     #[error("etcdserver: permission denied")]
     Denied,
-    /// Nobody has to say who he is.
+    /// Authentication is disabled.
     #[error("etcdserver: authentication is not enabled")]
     NotEnabled,
-    /// The name or the password is wrong.
+    /// The user name or password is incorrect.
     #[error("etcdserver: authentication failed, invalid user ID or password")]
     Failed,
-    /// The token is wrong or too old.
+    /// The token is invalid or expired.
     #[error("etcdserver: invalid auth token")]
     BadToken,
-    /// Without this user or role, nobody could manage the others. Or the permission is for no key at all.
+    /// The change would remove the root user or its role, or the permission covers no keys.
     #[error("etcdserver: invalid auth management")]
     InvalidManagement,
-    /// Users, roles or rights have changed since the caller was looked at.
+    /// The auth state has changed since the caller was authenticated.
     #[error("etcdserver: revision of auth store is old")]
     OldRevision,
 }
 
-/// What a caller may do.
+/// A caller's effective permissions.
 pub enum Rights<'a> {
-    /// Everything.
+    /// Unrestricted access.
     All,
-    /// What these permissions allow.
+    /// Access limited to these permissions.
     Some(Vec<&'a Permission>),
 }
 
@@ -94,10 +94,11 @@ impl Auth {
         self.roles.iter().find(|role| role.name == name)
     }
 
-    /// Returns the rights of a caller.
+    /// Returns a caller's effective permissions.
     ///
     /// # Errors
-    /// If the caller is nobody, or may have other rights by now.
+    ///
+    /// Returns an error if the caller is unauthenticated or its auth revision is stale.
     pub fn rights(&self, caller: &Caller) -> Result<Rights<'_>, Refusal> {
         if !self.enabled {
             return Ok(Rights::All);
@@ -118,36 +119,41 @@ impl Auth {
 }
 
 impl Rights<'_> {
-    /// Checks the right to read a range.
+    /// Checks the permission to read a range.
     ///
     /// # Errors
-    /// If the caller may not read all of it.
+    ///
+    /// Returns an error unless the caller may read the entire range.
     pub fn read(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
         self.covers(Type::Write, key, range_end)
     }
 
-    /// Checks the right to write to a range.
+    /// Checks the permission to write to a range.
     ///
     /// # Errors
-    /// If the caller may not write to all of it.
+    ///
+    /// Returns an error unless the caller may write to the entire range.
     pub fn write(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
         self.covers(Type::Read, key, range_end)
     }
 
-    /// Checks whether permissions of all types except one cover a range together.
+    /// Checks that the permissions, ignoring those of type `except`, together cover a range.
     fn covers(&self, except: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
-        // A range without keys needs the right to its first key. Otherwise everybody could fill the log with such requests.
+        // An empty range requires permission on its start key. Otherwise, any user could fill the
+        // log with such requests.
         let wanted = Some(span(key, range_end)).filter(|range| !range.is_empty());
         self.leaves_out(except, wanted.unwrap_or_else(|| one_key(key)), |_| true)
     }
 
-    /// Checks whether permissions of all types except one cover all keys of a lease. It may have many, so it isn't done one by one.
+    /// Checks that the permissions, ignoring those of type `except`, cover all keys of a lease. It
+    /// examines the gaps between permissions, because a lease may have many keys.
     fn cover_lease(&self, except: Type, state: &State, id: i64) -> Result<(), Refusal> {
         let all = Edge::Key(Bytes::new())..Edge::End;
         self.leaves_out(except, all, |gap| state.leases.has_key_in(id, gap))
     }
 
-    /// Refuses if permissions of all types except one leave out a part of `wanted` that matters.
+    /// Fails if the permissions, ignoring those of type `except`, leave a gap in `wanted` for which
+    /// `matters` returns `true`.
     fn leaves_out(
         &self,
         except: Type,
@@ -178,10 +184,11 @@ impl Rights<'_> {
         }
     }
 
-    /// Checks the right to manage the cluster, its users and its roles.
+    /// Checks the permission to manage the cluster, users and roles.
     ///
     /// # Errors
-    /// If the caller doesn't have the role root.
+    ///
+    /// Returns an error if the caller lacks the root role.
     pub fn root(&self) -> Result<(), Refusal> {
         match self {
             Self::All => Ok(()),
@@ -189,10 +196,11 @@ impl Rights<'_> {
         }
     }
 
-    /// Checks the rights that a transaction needs, whichever branch runs.
+    /// Checks the permissions for both branches of a transaction.
     ///
     /// # Errors
-    /// If the caller lacks one of them.
+    ///
+    /// Returns an error if the caller lacks a required permission.
     pub fn txn(&self, state: &State, request: &TxnRequest) -> Result<(), Refusal> {
         if let Self::All = self {
             return Ok(());
@@ -218,7 +226,8 @@ impl Rights<'_> {
         if request.prev_kv {
             self.read(&request.key, &one)?;
         }
-        // Whoever may end a lease could delete its other keys.
+        // Attaching a key to a lease requires write access to the lease's other keys, because
+        // revoking the lease deletes them.
         self.cover_lease(Type::Read, state, request.lease)
     }
 
@@ -231,10 +240,12 @@ impl Rights<'_> {
     }
 }
 
-/// Checks the rights to a command. It is done when the command is applied: rights may have changed since it was proposed.
+/// Checks the permissions for a command. This runs at apply time, because permissions may have
+/// changed since the proposal.
 ///
 /// # Errors
-/// If the caller lacks one.
+///
+/// Returns an error if the caller lacks a required permission.
 pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Refusal> {
     let rights = || state.auth.rights(caller);
     match command {
@@ -253,7 +264,7 @@ pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Refu
         | Kind::DeleteRole(_)
         | Kind::GrantPermission(_)
         | Kind::RevokePermission(_) => rights()?.root(),
-        // Any user may do this, or the server itself does it.
+        // These commands are either open to all users or proposed by the server itself.
         Kind::Compact(_)
         | Kind::LeaseGrant(_)
         | Kind::ExpireLease(_)
@@ -263,37 +274,42 @@ pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Refu
 }
 
 impl Reader {
-    /// Checks the rights to a command as this replica knows them now. They are checked again when the command is applied.
+    /// Checks the permissions for a command against the local state. They are checked again when
+    /// the command is applied.
     ///
     /// # Errors
-    /// If the caller lacks one.
+    ///
+    /// Returns an error if the caller lacks a required permission.
     pub fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Refusal> {
         permit(&self.shared.read(), caller, command)
     }
 
-    /// Does the same for a transaction.
+    /// Checks the permissions for a transaction against the local state.
     ///
     /// # Errors
-    /// If the caller lacks a right.
+    ///
+    /// Returns an error if the caller lacks a required permission.
     pub fn permit_txn(&self, caller: &Caller, request: &TxnRequest) -> Result<(), Refusal> {
         let state = self.shared.read();
         state.auth.rights(caller)?.txn(&state, request)
     }
 
-    /// Checks the right to know the keys of a lease.
+    /// Checks the permission to list the keys of a lease.
     ///
     /// # Errors
-    /// If the caller may not read one of them.
+    ///
+    /// Returns an error unless the caller may read all of the keys.
     pub fn permit_keys(&self, caller: &Caller, lease: i64) -> Result<(), Refusal> {
         let state = self.shared.read();
         let rights = state.auth.rights(caller)?;
         rights.cover_lease(Type::Write, &state, lease)
     }
 
-    /// Checks the right to know the keys of all leases.
+    /// Checks the permission to list all leases.
     ///
     /// # Errors
-    /// If the caller may not read one of them.
+    ///
+    /// Returns an error unless the caller may read the keys of all leases.
     pub fn permit_all_leases(&self, caller: &Caller) -> Result<(), Refusal> {
         let _turn = self.shared.turn_for_leases();
         let state = self.shared.read();
@@ -302,10 +318,13 @@ impl Reader {
         leases.try_for_each(|id| rights.cover_lease(Type::Write, &state, *id))
     }
 
-    /// Checks the right to keep leases alive. A stream for that outlives changes to other users.
+    /// Checks the permission to renew leases. A keep-alive stream remains valid when other users
+    /// change.
     ///
     /// # Errors
-    /// If the caller may not write to all of their keys, or has another password by now.
+    ///
+    /// Returns an error if the caller may not write all of the leases' keys, or its password has
+    /// changed.
     pub fn permit_renewals(&self, caller: &Caller, leases: &[i64]) -> Result<(), Refusal> {
         let state = self.shared.read();
         let (auth, mut caller) = (&state.auth, caller.clone());

@@ -1,4 +1,4 @@
-//! Checks stored records that nobody has asked for.
+//! Background verification of stored records.
 
 use little_raft::internals::drop_from_page_cache;
 
@@ -8,13 +8,15 @@ use super::record::{HEADER_BYTES, Revision};
 use crate::data_dir::log_dir;
 
 impl Reader {
-    /// Checks that the store's file still exists, because writes to a deleted file succeed.
+    /// Checks that the store file still exists, because writes to a deleted file succeed silently.
     ///
     /// # Errors
-    /// If it was deleted. The store has then failed.
+    ///
+    /// Returns an error and fails the store if the file was deleted.
     pub fn check_exists(&self) -> Result<(), StoreError> {
         let health = self.shared.disk.health();
-        // A deleted directory includes the log, so the replica itself reports that.
+        // If the whole directory was deleted, the log is gone too, and the replica reports that
+        // itself.
         let is_deleted = health.path.try_exists().is_ok_and(|exists| !exists)
             && health
                 .path
@@ -26,12 +28,15 @@ impl Reader {
         }
     }
 
-    /// Checks about `bytes` of the records from a revision on. Returns where to go on, or `None` at the end.
+    /// Verifies about `bytes` bytes of records, starting at `from`. Returns the revision to resume
+    /// at, or `None` at the end.
     ///
-    /// Each step has a view of its own: one that stays open keeps the file from using its free pages again.
+    /// Each step opens its own view, because a long-lived view would prevent the file from reusing
+    /// free pages.
     ///
     /// # Errors
-    /// If a record is damaged, or the disk refuses. The store has then failed.
+    ///
+    /// Returns an error and fails the store if a record is corrupt or unreadable.
     pub fn scrub(&self, from: Revision, bytes: usize) -> Result<Option<Revision>, StoreError> {
         let disk = &self.shared.disk;
         if from == Revision::default() {

@@ -1,8 +1,9 @@
-//! Makes the file smaller. redb uses free pages again, but a file ends behind its last page in use, which may be anywhere.
+//! Online defragmentation. redb reuses free pages, but a file can shrink only to its last used
+//! page, which may be anywhere.
 //!
-//! The records are copied into a new file, some at a time, while reads and writes go on with the old one. Then the new file takes
-//! the old one's place. At that moment both have the same records, so a crash may leave either. Views that are open keep the
-//! old file until they are closed.
+//! Records are copied to a new file in batches while the old file continues to serve reads and
+//! writes. The new file then replaces the old one. At that point both contain the same records, so
+//! a crash may safely leave either. Open views keep the old file until they are closed.
 
 use std::fs;
 use std::io;
@@ -16,34 +17,35 @@ use super::disk::Disk;
 use super::error::{ShrinkError, StoreError};
 use super::record::Revision;
 
-/// The file shrinks by itself if it has more than so many times the bytes of its records, and [`SPARE_BYTES`] besides. A new
-/// file has less, also with unfavorable records.
+/// The file is defragmented automatically when it exceeds this multiple of the record size plus
+/// [`SPARE_BYTES`]. A fresh file is smaller than that even in the worst case.
 const WASTE: u64 = 4;
 const SPARE_BYTES: u64 = 64 << 20;
-/// The bytes that are copied in one step. The next records wait meanwhile to be written to the file.
+/// The number of bytes copied per step. New records are not flushed during a step.
 const PORTION_BYTES: usize = 4 << 20;
-/// The free space that a step needs. It leaves room for what clients write.
+/// The free space required for a step, including headroom for client writes.
 pub(super) const ROOM_BYTES: u64 = 32 << 20;
-/// Time after a failure before the file shrinks by itself again.
+/// The backoff before automatic defragmentation is retried after a failure.
 const REST: Duration = Duration::from_secs(600);
 
-/// The answer to a request to shrink the file.
+/// The reply channel of a defragmentation request.
 pub type Answer = oneshot::Sender<Result<(), ShrinkError>>;
 
-/// Shrinks the file when that is worth it, or when somebody asks for it.
+/// Defragments the file on request, or automatically when enough space is wasted.
 pub struct Shrinking {
     copy: Option<Copy>,
-    /// Those who have asked for it.
+    /// Pending defragmentation requests.
     pub(super) waiting: Vec<Answer>,
-    /// The size of the file after it has shrunk. It shrinks by itself again only once it has twice that size.
+    /// The file size after the last defragmentation. The next automatic one waits until the size
+    /// has doubled.
     bytes_after: u64,
     rests_until: Instant,
 }
 
 impl Shrinking {
-    /// Removes what a crash has left.
+    /// Creates the initial state, removing any partial copy left by a crash.
     pub fn new(shared: &Shared) -> Self {
-        // If that fails, so does the next copy, and says why.
+        // If this fails, the next copy fails too and reports the error.
         drop(remove(&path(shared)));
         Self {
             copy: None,
@@ -53,12 +55,13 @@ impl Shrinking {
         }
     }
 
-    /// Returns whether records are being copied. None may be removed from the file until that has ended.
+    /// Returns whether a copy is in progress. No records may be removed from the file until it
+    /// finishes.
     pub fn is_under_way(&self) -> bool {
         self.copy.is_some()
     }
 
-    /// Returns whether there is something to do.
+    /// Returns whether a defragmentation step is due.
     pub fn is_due(&mut self, shared: &Shared) -> bool {
         self.waiting.extend(shared.signal.asked_to_shrink());
         self.is_under_way() || !self.waiting.is_empty() || self.is_worth_it(shared)
@@ -71,7 +74,7 @@ impl Shrinking {
             && Instant::now() >= self.rests_until
     }
 
-    /// Does the next step, if there is one. Returns whether it did something.
+    /// Runs the next step if one is due, and returns whether it did.
     pub fn step(&mut self, shared: &Shared) -> bool {
         if !self.is_due(shared) {
             return false;
@@ -80,24 +83,24 @@ impl Shrinking {
             Ok(false) => return true,
             Ok(true) => {
                 self.bytes_after = shared.disk.file_bytes();
-                tracing::info!(bytes = self.bytes_after, "the store's file has shrunk");
+                tracing::info!(bytes = self.bytes_after, "defragmented the store");
                 Ok(())
             }
             Err(error) => {
-                tracing::warn!(%error, "the store's file doesn't shrink");
+                tracing::warn!(%error, "cannot defragment the store");
                 self.rests_until = Instant::now() + REST;
                 Err(error)
             }
         };
         self.copy = None;
         for answer in self.waiting.drain(..) {
-            // Whoever has asked may be gone.
+            // The requester may have disconnected.
             let _ = answer.send(outcome.clone());
         }
         true
     }
 
-    /// Copies the next records. Returns whether the new file has taken the old one's place.
+    /// Copies the next batch of records. Returns whether the new file has replaced the old one.
     fn copy_some(&mut self, shared: &Shared) -> Result<bool, ShrinkError> {
         if !shared.disk.space().has_unreserved(ROOM_BYTES) {
             return Err(ShrinkError::NoRoom);
@@ -111,7 +114,7 @@ impl Shrinking {
         }
         let has_replaced = copy.replace(&shared.disk)?;
         if !has_replaced {
-            // A snapshot has taken the place of all records meanwhile.
+            // A snapshot replaced all records during the copy, so start over.
             self.copy = None;
         }
         Ok(has_replaced)
@@ -122,7 +125,7 @@ fn path(shared: &Shared) -> PathBuf {
     shared.disk.health().path.with_extension("smaller")
 }
 
-/// Removes a file, if it is there.
+/// Removes a file if it exists.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -130,11 +133,11 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// A new file with a part of the records.
+/// A partially written replacement file.
 struct Copy {
     path: PathBuf,
     disk: Disk,
-    /// The first revision that isn't copied yet.
+    /// The first revision that has not been copied yet.
     next: Revision,
 }
 
@@ -148,7 +151,7 @@ impl Copy {
         })
     }
 
-    /// Copies the next records. Returns whether there are no more.
+    /// Copies the next batch of records. Returns whether the copy is complete.
     fn next(&mut self, old: &Disk) -> Result<bool, StoreError> {
         let view = old.view()?;
         let (mut portion, mut bytes) = (Vec::new(), 0);
@@ -167,9 +170,9 @@ impl Copy {
         Ok(bytes < PORTION_BYTES)
     }
 
-    /// Lets this file take the place of the old one, if it has the same records.
+    /// Replaces the old file with this one, provided that both contain the same records.
     fn replace(&mut self, old: &Disk) -> Result<bool, StoreError> {
-        // Until this is dropped, nobody else changes the old file.
+        // Block all other writes to the old file.
         let held = old.write()?;
         while !self.next(old)? {}
         let write = self.disk.write()?;
@@ -184,7 +187,8 @@ impl Copy {
 
 impl Drop for Copy {
     fn drop(&mut self) {
-        // If the copy has taken the old file's place, nothing has this name. Otherwise the next start removes what is left here.
+        // After a successful replacement, the path no longer exists. If removal fails, the next
+        // start cleans up.
         drop(remove(&self.path));
     }
 }

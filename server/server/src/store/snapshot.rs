@@ -1,8 +1,9 @@
-//! The whole store as a stream of bytes, for replicas that lag too far behind.
+//! Serializes the entire store as a byte stream, for replicas that lag too far behind.
 //!
-//! The format: magic, revision, compacted revision, history checksum, length and encoded form of the members'
-//! attributes and the leases; then each record as length, revision, encoded form; then a zero length and the CRC-32C of everything
-//! before it. Integers are little-endian.
+//! A snapshot starts with a magic number, the revision, the compaction revision, the history
+//! checksum and the length-prefixed registry. Each record follows as its length, revision and
+//! encoded form. The snapshot ends with a zero length and the CRC-32C of all preceding bytes.
+//! Integers are little-endian.
 
 use std::io::{self, Read, Write};
 
@@ -15,28 +16,29 @@ use super::registry::Registry;
 use super::state::State;
 
 const MAGIC: &[u8; 8] = b"lr-kv\0\0\x02";
-/// The most bytes of members' attributes and leases: some ten million leases.
+/// The maximum size of the encoded registry, enough for about ten million leases.
 const REGISTRY_BYTES_MAX: usize = 256 << 20;
-/// The most bytes of a record. It is far above any request limit, and guards the allocation.
+/// The maximum size of a record. It is far above any request limit and only guards against huge
+/// allocations.
 const RECORD_BYTES_MAX: usize = 1 << 30;
-/// Records are written to disk in portions of this size.
+/// Records are written to disk in batches of this size.
 const PORTION_BYTES: usize = 4 << 20;
 
 /// A consistent view of the store.
 pub struct StoreView {
     view: DiskView,
-    /// The records that weren't on disk yet.
+    /// The records that had not been flushed yet.
     recent: Vec<(Revision, Record)>,
     revision: i64,
     compacted: i64,
     history: u32,
     registry: Registry,
-    /// The bytes of its records, except those that are compacted and still in the file.
+    /// The total size of the records, excluding compacted ones that are still in the file.
     bytes: u64,
 }
 
 impl StoreView {
-    /// Returns a view of what is committed, without the batch that may be under way.
+    /// Returns a view of the committed state, excluding any batch in progress.
     pub(super) fn committed(state: &State, view: DiskView) -> Self {
         let committed = &state.committed;
         let recent = state.recent.iter();
@@ -52,12 +54,12 @@ impl StoreView {
         }
     }
 
-    /// Returns about how many bytes the view has.
+    /// Returns the approximate size of the view in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Returns the newest revision of the view.
+    /// Returns the latest revision in the view.
     pub fn revision(&self) -> i64 {
         self.revision
     }
@@ -78,7 +80,7 @@ impl StoreView {
         let first_recent = self.recent.first().map(|(revision, _)| *revision);
         for record in self.view.records()? {
             let (revision, record) = record?;
-            // A record can be in the file and in memory, until memory has dropped it.
+            // A record can be both in the file and in memory for a short time after a flush.
             if first_recent.is_none_or(|first| revision < first) {
                 each(revision, &record)?;
             }
@@ -114,8 +116,8 @@ impl Snapshot for StoreView {
     }
 }
 
-/// Builds the state of these records, oldest first, and of `point` with all that belongs to them. Gives the records to `write`, some
-/// at a time.
+/// Builds the state from `point` and `records`, which must be ordered oldest first. Passes the
+/// records to `write` in batches.
 pub(super) fn fill(
     point: Point,
     records: impl Iterator<Item = io::Result<(Revision, Record)>>,
@@ -144,16 +146,17 @@ pub(super) fn fill(
 pub struct Summary {
     /// The CRC-32C of the snapshot.
     pub hash: u32,
-    /// The newest revision.
+    /// The latest revision.
     pub revision: i64,
-    /// The number of key versions in it.
+    /// The number of key versions.
     pub records: u64,
 }
 
-/// Reads a snapshot to its end, and checks all of it.
+/// Reads and verifies an entire snapshot.
 ///
 /// # Errors
-/// If it can't be read, or is damaged.
+///
+/// Returns an error if the snapshot is unreadable or corrupt.
 pub fn summary(snapshot: &mut dyn Read) -> io::Result<Summary> {
     let mut reader = SnapshotReader::begin(snapshot)?;
     let revision = reader.point.revision;
@@ -169,8 +172,8 @@ pub fn summary(snapshot: &mut dyn Read) -> io::Result<Summary> {
     })
 }
 
-/// Reads a snapshot: first all that belongs to its records, then the records, oldest first. After the last one, it checks
-/// the checksum. Nothing follows an error.
+/// An iterator over the records of a snapshot, oldest first. It verifies the checksum after the
+/// last record and ends after the first error.
 pub struct SnapshotReader<'a> {
     snapshot: Summed<&'a mut dyn Read>,
     point: Point,
@@ -179,10 +182,11 @@ pub struct SnapshotReader<'a> {
 }
 
 impl<'a> SnapshotReader<'a> {
-    /// Reads a snapshot up to its records.
+    /// Reads the snapshot header.
     ///
     /// # Errors
-    /// If it can't be read, or is damaged.
+    ///
+    /// Returns an error if the header is unreadable or corrupt.
     pub fn begin(snapshot: &'a mut dyn Read) -> io::Result<Self> {
         let mut snapshot = Summed {
             inner: snapshot,
@@ -190,7 +194,7 @@ impl<'a> SnapshotReader<'a> {
         };
         let magic = snapshot.array::<8>()?;
         if &magic != MAGIC {
-            return Err(invalid("it doesn't begin like a snapshot of this store"));
+            return Err(invalid("invalid magic number"));
         }
         let point = Point {
             revision: i64::from_le_bytes(snapshot.array()?),
@@ -207,7 +211,7 @@ impl<'a> SnapshotReader<'a> {
         })
     }
 
-    /// Returns all that belongs to the records.
+    /// Returns the snapshot's metadata.
     pub fn point(&self) -> &Point {
         &self.point
     }
@@ -216,15 +220,15 @@ impl<'a> SnapshotReader<'a> {
         let Some((revision, record)) = read_record(&mut self.snapshot)? else {
             let expected = self.snapshot.crc;
             let stored = u32::from_le_bytes(self.snapshot.array()?);
-            // The checksum of the snapshot is that of all before it.
+            // The snapshot's checksum excludes the checksum field itself.
             self.snapshot.crc = expected;
             return match stored == expected {
                 true => Ok(None),
-                false => Err(invalid("its checksum is wrong")),
+                false => Err(invalid("checksum mismatch")),
             };
         };
         if revision <= self.newest || revision.main > self.point.revision {
-            return Err(invalid("its records are out of order"));
+            return Err(invalid("records are out of order"));
         }
         self.newest = revision;
         Ok(Some((revision, record)))
@@ -247,12 +251,12 @@ impl Iterator for SnapshotReader<'_> {
 fn read_registry(snapshot: &mut Summed<&mut dyn Read>) -> io::Result<Registry> {
     let length = u32::from_le_bytes(snapshot.array()?) as usize;
     if length > REGISTRY_BYTES_MAX {
-        return Err(invalid("its record of members and leases is too long"));
+        return Err(invalid("the members and leases record is too long"));
     }
     let mut stored = Vec::new();
     snapshot.take(length as u64).read_to_end(&mut stored)?;
     Registry::decode(&stored)
-        .ok_or_else(|| invalid("its record of members and leases has a wrong checksum"))
+        .ok_or_else(|| invalid("checksum mismatch in the members and leases record"))
 }
 
 fn read_record(snapshot: &mut Summed<&mut dyn Read>) -> io::Result<Option<(Revision, Record)>> {
@@ -261,7 +265,7 @@ fn read_record(snapshot: &mut Summed<&mut dyn Read>) -> io::Result<Option<(Revis
         return Ok(None);
     }
     if length > RECORD_BYTES_MAX {
-        return Err(invalid("one of its records is too long"));
+        return Err(invalid("a record is too long"));
     }
     let revision = Revision {
         main: i64::from_le_bytes(snapshot.array()?),
@@ -270,14 +274,14 @@ fn read_record(snapshot: &mut Summed<&mut dyn Read>) -> io::Result<Option<(Revis
     let mut stored = Vec::with_capacity(length.min(PORTION_BYTES));
     snapshot.take(length as u64).read_to_end(&mut stored)?;
     let record = Record::decode(revision, &stored)
-        .ok_or_else(|| invalid("one of its records has a wrong checksum"))?;
+        .ok_or_else(|| invalid("checksum mismatch in a record"))?;
     Ok(Some((revision, record)))
 }
 
 fn invalid(what: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("the snapshot is damaged: {what}"),
+        format!("the snapshot is corrupt: {what}"),
     )
 }
 

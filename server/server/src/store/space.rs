@@ -1,8 +1,8 @@
-//! The free space of the disk, and a reserve of it.
+//! Tracks free disk space and maintains an emergency reserve.
 //!
-//! The reserve is a file without content. When the disk is full, puts are refused, and the reserve is given free, some of
-//! it at a time. So what makes room still works: deletions and compactions need space themselves, in the log and in the
-//! store's file.
+//! The reserve is a preallocated file. When the disk is full, puts are rejected and the reserve is
+//! released incrementally. This keeps deletions and compactions working, as they need space in the
+//! log and the store file before they can free any.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,33 +13,34 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::statvfs;
 
-/// The least free space with which anything is written.
+/// The minimum free space required for any write.
 pub const SPACE_BYTES_MIN: u64 = 1 << 20;
-/// The least time between two checks for free space that requests cause.
+/// The minimum interval between free space checks triggered by requests.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// The size of the reserve. `docs/how-to/run-server.md` states it.
+/// The size of the reserve. Documented in `docs/how-to/run-server.md`.
 const RESERVE_BYTES: u64 = 64 << 20;
-/// The reserve takes at most this part of a small disk: an eighth.
+/// On a small disk, the reserve is limited to an eighth of the capacity.
 const RESERVE_PART: u64 = 8;
-/// The bytes that are given free at once for the log. On a disk that is nearly full, it grows by 1 MiB at a time.
+/// The amount released at a time for the log, which grows in 1 MiB steps on a nearly full disk.
 const GIVEN_BYTES: u64 = 2 << 20;
-/// The least free space that setting the reserve aside must leave.
+/// The free space that must remain after allocating the reserve.
 const LEFT_BYTES: u64 = GIVEN_BYTES + SPACE_BYTES_MIN;
 
-/// The free space of the disk that has the store's file.
+/// Tracks the free space on the store's disk.
 #[derive(Debug)]
 pub struct Space {
     dir: PathBuf,
     reserve: Option<Reserve>,
-    /// Whether the last write lacked space, or the reserve isn't whole.
+    /// Whether the last write lacked space or part of the reserve has been released.
     full: AtomicBool,
-    /// Whether the disk lacked the least space when a request caused a check, and the time of that check.
+    /// Whether free space was below the minimum at the last request-triggered check, whose time is
+    /// in `checked`.
     scarce: AtomicBool,
     checked: Mutex<Option<Instant>>,
 }
 
 impl Space {
-    /// Describes the disk of the store's file `store`, without a reserve.
+    /// Tracks the disk that contains `store`, without a reserve.
     pub fn around(store: &Path) -> Self {
         Self {
             dir: store.parent().unwrap_or(Path::new("")).into(),
@@ -50,8 +51,8 @@ impl Space {
         }
     }
 
-    /// Does the same, and sets a reserve aside beside the file, if there is none yet. If the disk is full, it gives some
-    /// of the reserve free, since a start needs space, too.
+    /// Tracks the disk that contains `store`, and allocates a reserve next to it if there is none.
+    /// If the disk is full, part of the reserve is released, because startup needs space too.
     pub fn with_reserve(store: &Path) -> Self {
         let mut space = Self::around(store);
         let path = space.dir.join("reserve");
@@ -69,10 +70,11 @@ impl Space {
         space
     }
 
-    /// Returns whether puts must be refused, so that the rest of the disk is left for what makes room. Checks the disk now
-    /// and then, since there may be no writes that do.
+    /// Returns whether puts must be rejected to leave the remaining space for deletions and
+    /// compactions. Also checks the disk periodically, because there may be no writes to trigger a
+    /// check.
     pub fn is_full(&self) -> bool {
-        // Nobody waits for the check of another: the file system may hang.
+        // Never wait for another thread's check, because the file system may hang.
         if let Ok(mut checked) = self.checked.try_lock()
             && checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)
         {
@@ -83,7 +85,7 @@ impl Space {
         self.full.load(Ordering::Relaxed) || self.scarce.load(Ordering::Relaxed)
     }
 
-    /// Returns whether `bytes` can be written. Takes what is missing from the reserve.
+    /// Returns whether `bytes` can be written, releasing any shortfall from the reserve.
     pub fn has(&self, bytes: u64) -> bool {
         let Some(free) = self.free_bytes() else {
             return true;
@@ -91,18 +93,18 @@ impl Space {
         let Some(reserve) = &self.reserve else {
             return free >= bytes;
         };
-        // Before they are written, the log may grow.
+        // Allow for the log growing before the write happens.
         let missing = (bytes + GIVEN_BYTES).saturating_sub(free);
         missing == 0 || reserve.held() >= missing && reserve.give(missing)
     }
 
-    /// Returns whether `bytes` are free beside the reserve.
+    /// Returns whether `bytes` are free without using the reserve.
     pub fn has_unreserved(&self, bytes: u64) -> bool {
         self.free_bytes().is_none_or(|free| free >= bytes)
     }
 
-    /// Does the same before a write, and notes the result for [`is_full`](Self::is_full). If there is too little for the
-    /// write, the log still gets what it needs.
+    /// Checks for space before a write and records the result for [`is_full`](Self::is_full). Even
+    /// if there is too little for the write, space is still released for the log.
     pub fn has_for_write(&self, bytes: u64) -> bool {
         let has = self.has(bytes);
         if !has {
@@ -112,8 +114,9 @@ impl Space {
         has
     }
 
-    /// Sets the reserve aside again if there is room, or gives some of it free if the disk is full. Only the store's thread
-    /// may call this, between its writes: otherwise the reserve could take the space that was checked for a write.
+    /// Replenishes the reserve if there is room, or releases part of it if the disk is full. Only
+    /// the maintenance thread may call this, between writes, because the reserve could otherwise
+    /// take space that was already checked for a write.
     pub fn tend_reserve(&self) {
         let (Some(reserve), Some(free)) = (&self.reserve, self.free_bytes()) else {
             return;
@@ -148,19 +151,20 @@ impl Space {
             match full {
                 true => tracing::error!(
                     %dir,
-                    "the disk is full: puts are refused until there is space; make room, or delete keys and compact"
+                    "the disk is full, so puts are rejected; free up space, or delete keys and \
+                     compact"
                 ),
-                false => tracing::info!(%dir, "the disk has space again"),
+                false => tracing::info!(%dir, "disk space is available again"),
             }
         }
     }
 }
 
-/// The file that holds the reserve. Its length is what is left of the reserve.
+/// The reserve file. Its length is the remaining reserve.
 #[derive(Debug)]
 struct Reserve {
     path: PathBuf,
-    /// The size of the whole reserve.
+    /// The target size of the reserve.
     whole: AtomicU64,
 }
 
@@ -174,13 +178,13 @@ impl Reserve {
         whole.saturating_sub(self.held())
     }
 
-    /// Returns whether some of it was given free, for want of space. If somebody has deleted the file, the disk may be far from
-    /// full.
+    /// Returns whether part of the reserve was released for lack of space. A deleted file does not
+    /// count, because the disk may be far from full.
     fn is_cut(&self) -> bool {
         self.path.exists() && self.missing() > 0
     }
 
-    /// Gives up to `bytes` free. Returns whether that worked.
+    /// Releases up to `bytes` and returns whether that succeeded.
     fn give(&self, bytes: u64) -> bool {
         self.cut(self.held().saturating_sub(bytes)).is_ok()
     }
@@ -190,14 +194,14 @@ impl Reserve {
         file.set_len(left)
     }
 
-    /// Makes the reserve whole. If the file system refuses, the reserve stays as small as it is: otherwise puts would be
-    /// refused for ever.
+    /// Restores the reserve to its target size. If allocation fails, the target is lowered to the
+    /// current size, because puts would otherwise be rejected forever.
     fn set_aside(&self) {
         let held = self.held();
         if let Err(error) = allocate(&self.path, self.whole.load(Ordering::Relaxed)) {
             not_set_aside(&self.path, &error);
             self.whole.store(held, Ordering::Relaxed);
-            // A part may have been allocated. A file that can't be cut holds more than it must, and does no harm.
+            // Undo any partial allocation. If that fails, the file is merely larger than necessary.
             let _ = self.cut(held);
         }
     }
@@ -205,7 +209,7 @@ impl Reserve {
 
 fn not_set_aside(path: &Path, error: &io::Error) {
     let path = path.display();
-    tracing::warn!(%path, %error, "no space is set aside: on a full disk, even deletions may be refused");
+    tracing::warn!(%path, %error, "cannot reserve disk space; if the disk fills up, even deletions may be rejected");
 }
 
 #[cfg(target_os = "linux")]
@@ -228,9 +232,9 @@ mod tests {
     #[test]
     fn a_deleted_reserve_is_no_full_disk() {
         let dir = std::env::temp_dir().join(format!("little-raft-reserve-{}", std::process::id()));
-        fs::create_dir_all(&dir).expect("the temporary folder is writable");
+        fs::create_dir_all(&dir).expect("temp dir should be writable");
         let space = Space::with_reserve(&dir.join("store"));
-        fs::remove_file(dir.join("reserve")).expect("it was set aside");
+        fs::remove_file(dir.join("reserve")).expect("reserve should exist");
         let has = space.has_for_write(1);
         let is_full = space.is_full();
         space.tend_reserve();

@@ -1,19 +1,19 @@
-//! Ranges of keys as pairs of edges, which can be compared.
+//! Key ranges as pairs of comparable bounds.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-/// A key, or the end of all keys.
+/// A range bound: a key, or the end of the keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edge {
     /// A key.
     Key(Bytes),
-    /// The end of all keys.
+    /// The end of the keyspace.
     End,
 }
 
-/// Returns the edges of a range in etcd's notation. An empty range ends where it begins, or before.
+/// Converts a range in etcd's notation to bounds. An empty range ends at or before its start.
 pub fn span(key: &Bytes, range_end: &Bytes) -> Range<Edge> {
     let end = match &range_end[..] {
         [] => return one_key(key),
@@ -23,7 +23,7 @@ pub fn span(key: &Bytes, range_end: &Bytes) -> Range<Edge> {
     Edge::Key(key.clone())..end
 }
 
-/// Returns the edges of a single key.
+/// Returns the bounds of a single key.
 pub fn one_key(key: &Bytes) -> Range<Edge> {
     let next = [key, &[0][..]].concat();
     Edge::Key(key.clone())..Edge::Key(next.into())

@@ -1,11 +1,12 @@
-//! Writes a snapshot into a new file of the store while it arrives. That file later takes the old one's place, so a member that lags
-//! writes its data only once.
+//! Writes an incoming snapshot directly to a new store file, which later replaces the old one, so
+//! that a lagging member writes the data only once.
 //!
 //! ```text
-//!   arriving.redb  --complete and flushed-->  received-INDEX-NUMBER.redb  --restored and committed-->  store.redb
+//!   arriving.redb  --complete and synced-->  received-INDEX-NUMBER.redb  --restored and committed-->  store.redb
 //! ```
 //!
-//! The library keeps the name `received-…` in place of the snapshot. After a crash, it restores that name again.
+//! The library stores the `received-…` file name in place of the snapshot, and restores from that
+//! name again after a crash.
 
 use std::fs;
 use std::io::{self, ErrorKind, Read};
@@ -21,26 +22,26 @@ use super::snapshot::{SnapshotReader, fill};
 use super::state::State;
 use crate::data_dir;
 
-/// A name of a received file begins like this. The bytes of a real snapshot never do.
+/// The name prefix of received files. A real snapshot never starts with these bytes.
 pub(super) const RECEIVED: &str = "received";
 const ARRIVING: &str = "arriving.redb";
 
-/// The snapshots that have arrived in the store's directory.
+/// The staged snapshots in the store's directory.
 pub(super) struct Staging {
     dir: PathBuf,
     received: Mutex<Vec<Received>>,
 }
 
-/// A whole snapshot in a file of its own.
+/// A complete snapshot in its own file.
 struct Received {
     name: String,
-    /// The last entry that it covers.
+    /// The index of the last entry in the snapshot.
     index: u64,
-    /// The open file with its state. After a restart, they are read when they are needed.
+    /// The open file and its state. After a restart, they are loaded on demand.
     loaded: Option<(Disk, State)>,
 }
 
-/// A received file that is about to take the old one's place.
+/// A received file that is about to replace the store file.
 pub(super) struct NewFile {
     pub(super) path: PathBuf,
     pub(super) disk: Disk,
@@ -48,10 +49,10 @@ pub(super) struct NewFile {
 }
 
 impl Staging {
-    /// Finds the files that were received beside the store's file, and removes one that is incomplete.
+    /// Finds the received files next to the store file and removes any incomplete one.
     pub(super) fn beside(store: &Path) -> Self {
         let dir = store.with_file_name(".");
-        // If that fails, so does the next snapshot, and says why.
+        // If this fails, the next snapshot fails too and reports the error.
         drop(remove(&dir.join(ARRIVING)));
         let files = fs::read_dir(&dir).into_iter().flatten().flatten();
         let names = files.filter_map(|file| file.file_name().into_string().ok());
@@ -66,15 +67,16 @@ impl Staging {
         Self { dir, received }
     }
 
-    /// Takes the received file of this name.
+    /// Takes the received file named `name`.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] if it is gone or damaged, and the errors of the disk.
+    ///
+    /// Returns [`ErrorKind::NotFound`] if the file is missing or corrupt, or any other I/O error.
     pub(super) fn take(&self, name: &str) -> io::Result<NewFile> {
         let path = self.dir.join(name);
         let missing = |why| io::Error::new(ErrorKind::NotFound, why);
         let found = self.received().extract_if(.., |file| file.name == name).next();
-        let found = found.ok_or_else(|| missing(format!("{} is gone", path.display())))?;
+        let found = found.ok_or_else(|| missing(format!("{} is missing", path.display())))?;
         match found.loaded.map_or_else(|| load(&path), Ok) {
             Ok((disk, state)) => Ok(NewFile { path, disk, state }),
             Err(damage @ StoreError::Damaged { .. }) => {
@@ -85,14 +87,14 @@ impl Staging {
         }
     }
 
-    /// Removes the received files that have no entry after this index.
+    /// Removes the received files that contain no entries after `index`.
     pub(super) fn remove_to(&self, index: u64) {
         self.remove_if(|file| file.index <= index);
     }
 
     fn remove_if(&self, is_useless: impl Fn(&Received) -> bool) {
         for old in self.received().extract_if(.., |file| is_useless(file)) {
-            // The next start tries again.
+            // On failure, removal is retried after the next start.
             drop(remove(&self.dir.join(old.name)));
         }
     }
@@ -104,12 +106,14 @@ impl Staging {
 
 impl Stager for Staging {
     fn stage(&self, position: Position, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
-        // The start has taken the file that it needed. Others from before it would only fill the disk.
+        // Startup has already taken the file that it needed, so other files from before the restart
+        // only waste space.
         self.remove_if(|file| file.loaded.is_none());
         let arriving = self.dir.join(ARRIVING);
         remove(&arriving)?;
         let loaded = write(&arriving, snapshot).inspect_err(|_| drop(remove(&arriving)))?;
-        // The same snapshot may come again while this one takes the old file's place.
+        // The name must be unique, because the same snapshot may arrive again while this one is
+        // being installed.
         let number = getrandom::u64().map_err(io::Error::other)?;
         let name = format!("{RECEIVED}-{}-{number:x}.redb", position.index);
         data_dir::rename(&arriving, &self.dir.join(&name))?;
@@ -122,7 +126,7 @@ impl Stager for Staging {
     }
 }
 
-/// Writes a snapshot into a new file, durably.
+/// Durably writes a snapshot to a new file.
 fn write(path: &Path, snapshot: &mut dyn Read) -> io::Result<(Disk, State)> {
     let reader = SnapshotReader::begin(snapshot)?;
     let point = reader.point().clone();

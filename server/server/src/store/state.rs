@@ -1,4 +1,5 @@
-//! The store in memory: the index of all keys, and the newest records until they are on disk.
+//! The store's in-memory state: the index of all keys, and the records that have not been flushed
+//! yet.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,37 +16,38 @@ use super::record::{Record, Revision};
 use super::registry::{Attributes, Registry};
 use crate::command::Auth;
 
-/// The state that commands change and reads use.
+/// The state that commands modify and reads query.
 ///
-/// Invariant: `recent` holds exactly the records that are in the index and not yet in the file, in order.
+/// Invariant: `recent` holds exactly the indexed records that are not yet in the file, in order.
 #[derive(Debug)]
 pub struct State {
     pub index: Index,
     pub recent: VecDeque<(Revision, Record)>,
-    /// The bytes of `recent`.
+    /// The total size of `recent` in bytes.
     pub recent_bytes: usize,
-    /// The newest applied revision. Within a batch it is ahead of `committed`.
+    /// The latest applied revision. During a batch, it is ahead of `committed`.
     pub revision: i64,
     pub compacted: i64,
     pub history: u32,
     /// The members' attributes.
     pub members: Arc<Attributes>,
-    /// The users, the roles and their rights.
+    /// The users, roles and permissions.
     pub auth: Arc<Auth>,
-    /// The leases. They know only the keys of finished commands.
+    /// The leases. Their key attachments reflect only completed commands.
     pub leases: Leases,
-    /// The bytes of all records that aren't compacted away. The quota limits them.
+    /// The total size of all records that compaction has not removed. This counts against the
+    /// quota.
     pub bytes: u64,
-    /// The position that reads see.
+    /// The checkpoint that is visible to reads.
     pub committed: Point,
-    /// The position that survives a crash.
+    /// The checkpoint that survives a crash.
     pub durable: Point,
-    /// The revision of the newest compaction that is finished in the file.
+    /// The latest compaction revision whose records have been removed from the file.
     pub cleaned: i64,
 }
 
 impl State {
-    /// Reads the index from the file.
+    /// Rebuilds the state from the file.
     pub fn load(disk: &Disk) -> Result<Self, StoreError> {
         let mut state = Self::at(disk.point()?);
         let view = disk.view()?;
@@ -54,7 +56,7 @@ impl State {
             let (revision, record) = record?;
             if revision.main > state.revision {
                 let text = format!(
-                    "it holds revision {revision}, but ends at {}",
+                    "found revision {revision}, but the latest revision is {}",
                     state.revision
                 );
                 return Err(disk.health().damaged(text));
@@ -65,7 +67,7 @@ impl State {
         Ok(state)
     }
 
-    /// Creates a state without keys at `point`.
+    /// Creates an empty state at `point`.
     pub fn at(point: Point) -> Self {
         Self {
             index: Index::default(),
@@ -84,7 +86,7 @@ impl State {
         }
     }
 
-    /// Adds a record that is in the file.
+    /// Indexes a record that is already in the file.
     pub fn insert(&mut self, revision: Revision, record: &Record) {
         self.leases.note(record);
         self.add(revision, record);
@@ -102,8 +104,8 @@ impl State {
         self.recent.push_back((revision, record));
     }
 
-    /// Deletes all keys of a range. The first deletion has the revision `first`, and the others follow it. Returns their
-    /// number.
+    /// Deletes all keys in a range, assigning consecutive revisions starting at `first`. Returns
+    /// the number of deleted keys.
     pub fn delete(&mut self, range: KeyRange<'_>, first: Revision) -> u32 {
         let mut next = first;
         self.index.delete(range, |key| {
@@ -125,16 +127,16 @@ impl State {
             .back()
             .is_some_and(|(written, _)| *written >= revision)
         {
-            let (written, record) = self.recent.pop_back().expect("just looked at");
+            let (written, record) = self.recent.pop_back().expect("queue should not be empty");
             self.index.pop(&record.key, written);
             self.recent_bytes -= record.bytes();
             self.bytes -= record.bytes() as u64;
         }
     }
 
-    /// Returns the record of a revision in the index, unless the record is in the file.
+    /// Returns the record at an indexed revision if it is still in memory.
     pub fn recent(&self, revision: Revision) -> Option<&Record> {
-        // Nearly every record of a large range is in the file.
+        // Fast path: nearly every record of a large range is in the file.
         let (first, _) = self.recent.front()?;
         if revision < *first {
             return None;
@@ -146,7 +148,7 @@ impl State {
         Some(&self.recent[at].1)
     }
 
-    /// Returns the record of a revision in the index.
+    /// Returns the record at an indexed revision, from memory or from the file.
     pub fn record(&self, revision: Revision, view: &DiskView) -> Result<Record, StoreError> {
         match self.recent(revision) {
             Some(record) => Ok(record.clone()),
@@ -154,7 +156,7 @@ impl State {
         }
     }
 
-    /// Returns the applied position at the end of a batch.
+    /// Returns the checkpoint for the end of a batch.
     pub fn point(&self, position: Position, library: &LibraryState) -> Point {
         Point {
             position,
@@ -166,14 +168,14 @@ impl State {
         }
     }
 
-    /// Gives a restored state its place in the log. Returns the point that its file must have.
+    /// Assigns a log position to a restored state. Returns the checkpoint to write to its file.
     pub fn place_at(&mut self, position: Position, library: &LibraryState) -> &Point {
         self.committed = self.point(position, library);
         self.durable = self.committed.clone();
         &self.durable
     }
 
-    /// Returns what the store keeps beside its keys.
+    /// Returns the member attributes, auth state and leases.
     pub fn registry(&self) -> Registry {
         Registry {
             members: self.members.clone(),
@@ -182,13 +184,14 @@ impl State {
         }
     }
 
-    /// Returns whether the file is free of all records that a durable compaction made obsolete.
+    /// Returns whether all records made obsolete by a durable compaction have been removed from the
+    /// file.
     pub fn is_clean(&self) -> bool {
         self.cleaned == self.durable.compacted
     }
 
-    /// Drops versions that the durable compaction made obsolete from the index, up to about `count_max`. Returns the revision of
-    /// the newest compaction of which none is left.
+    /// Drops up to about `count_max` versions made obsolete by the durable compaction from the
+    /// index. Returns the revision up to which cleanup is complete.
     pub fn clean_some(&mut self, count_max: usize, dropped: &mut Vec<Revision>) -> i64 {
         let bytes = &mut self.bytes;
         let compacted = self.durable.compacted;
@@ -198,12 +201,13 @@ impl State {
         })
     }
 
-    /// Notes that the compaction at `revision` is finished in the file.
+    /// Records that cleanup of the file is complete up to `revision`.
     pub fn cleaned(&mut self, revision: i64) {
         self.cleaned = revision;
     }
 
-    /// Drops the records that are in the file now from memory. Does nothing if a snapshot has replaced them meanwhile.
+    /// Drops flushed records from memory. Does nothing if a snapshot has replaced them in the
+    /// meantime.
     pub fn flushed(&mut self, point: Point) {
         if point.position < self.durable.position {
             return;
@@ -213,7 +217,7 @@ impl State {
             .front()
             .is_some_and(|(written, _)| written.main <= point.revision)
         {
-            let (_, record) = self.recent.pop_front().expect("just looked at");
+            let (_, record) = self.recent.pop_front().expect("queue should not be empty");
             self.recent_bytes -= record.bytes();
         }
         self.durable = point;

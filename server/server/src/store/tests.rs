@@ -1,4 +1,4 @@
-//! Tests of the whole store: against a simple model, and across crashes, restores and compactions.
+//! Store tests: against a simple model, and across crashes, restores and compactions.
 
 pub(crate) mod damage;
 mod events;
@@ -30,12 +30,12 @@ use little_raft_api::etcdserverpb::{
 use super::*;
 use crate::command::{Caller, MemberAttributes};
 
-/// A store with its position in the log. Each command is a batch of its own, unless the test uses `apply_only` and
-/// `commit`.
+/// A store together with its log position. Each command is its own batch unless the test uses
+/// `apply_only` and `commit`.
 struct Driven {
     store: Store,
     index: u64,
-    /// The time of the next entries, in nanoseconds.
+    /// The timestamp of subsequent entries, in nanoseconds.
     time: u64,
 }
 
@@ -50,14 +50,14 @@ impl Driven {
     }
 
     fn in_memory() -> Self {
-        Self::new(Store::in_memory().expect("memory doesn't fail"))
+        Self::new(Store::in_memory().expect("in-memory store should not fail"))
     }
 
     fn apply_only(&mut self, kind: Kind) -> Result<Answer, Refusal> {
         self.apply_command(encode(kind))
     }
 
-    /// Applies a command of this caller.
+    /// Applies a command on behalf of `caller`.
     fn apply_for(&mut self, caller: &Caller, kind: Kind) -> Result<Answer, Refusal> {
         let answer = self.apply_command(encode_for(Some(caller.clone()), kind));
         self.commit();
@@ -74,7 +74,7 @@ impl Driven {
         let library = LibraryState(Bytes::from(format!("members at {}", self.index)));
         self.store
             .commit(Position::new(self.index, 1), &library)
-            .expect("memory doesn't fail");
+            .expect("in-memory store should not fail");
     }
 
     fn apply(&mut self, kind: Kind) -> Result<Answer, Refusal> {
@@ -154,7 +154,7 @@ impl Folder {
         let path =
             std::env::temp_dir().join(format!("little-raft-store-{name}-{}", std::process::id()));
         drop(std::fs::remove_dir_all(&path));
-        std::fs::create_dir_all(&path).expect("the temporary directory is writable");
+        std::fs::create_dir_all(&path).expect("temp dir should be writable");
         Self(path)
     }
 
@@ -202,7 +202,7 @@ fn what_is_not_committed_is_not_seen() {
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("a", "2")])));
 }
 
-/// The last operation of each transaction is refused. The others must leave no trace.
+/// The last operation of each transaction is rejected, so the earlier ones must have no effect.
 #[test]
 fn a_refused_transaction_changes_nothing() {
     let keep_missing = PutRequest {
@@ -330,7 +330,8 @@ fn a_missing_key_compares_as_zeros_but_has_no_value() {
     assert!(!holds(CompareTarget::Value, CompareResult::NotEqual));
 }
 
-/// Rule 10: the state, the applied position and the library's state are of the same moment, at any crash.
+/// The data, the applied position and the library's state must be consistent with each other after
+/// any crash.
 #[test]
 fn p50_a_crash_at_any_step_loses_only_the_end_and_replay_restores_it() {
     let commands: Vec<Kind> = (0..40)
@@ -356,7 +357,7 @@ fn p50_a_crash_at_any_step_loses_only_the_end_and_replay_restores_it() {
                         driven.store.flush().unwrap();
                     }
                 }
-                // A store without its thread drops what it hasn't flushed, as a crash would.
+                // Without its thread, the store drops unflushed data, which simulates a crash.
             }
             let mut driven = Driven::new(damage::open(&file).unwrap());
             let (position, library) = driven.store.durable();
@@ -381,7 +382,7 @@ fn p50_a_crash_at_any_step_loses_only_the_end_and_replay_restores_it() {
     }
 }
 
-/// A caller that waits for the second compaction must not have to wait for another write.
+/// A caller waiting for the second compaction must not depend on another write arriving.
 #[test]
 fn a_compaction_during_the_cleaning_after_another_is_cleaned_up_too() {
     let mut driven = Driven::in_memory();
@@ -391,7 +392,7 @@ fn a_compaction_during_the_cleaning_after_another_is_cleaned_up_too() {
     }
     driven.apply(compact(3_000)).unwrap();
     let is_more = maintenance::round(driven.store.shared()).unwrap();
-    assert!(is_more, "that many take several steps");
+    assert!(is_more, "cleanup should take several steps");
     driven.apply(compact(3_500)).unwrap();
     driven.store.flush().unwrap();
     assert_eq!(driven.reader().cleaned(), 3_500);
@@ -522,13 +523,13 @@ fn reads_go_on_while_a_snapshot_is_flushed() {
     let during = reader.clone();
     thread::spawn(move || answer.send(contents(&during, 0)));
     let read = answered.recv_timeout(Duration::from_secs(20));
-    assert_eq!(read.expect("no read waits"), Ok(pairs(&[("old", "1")])));
+    assert_eq!(read.expect("read should not block"), Ok(pairs(&[("old", "1")])));
     drop(held);
     restored.join().unwrap();
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("new", "1")])));
 }
 
-/// Rule 10: a snapshot is installed as a whole, or not at all.
+/// A snapshot must be installed atomically.
 #[test]
 fn a_crash_during_a_restore_leaves_the_old_state() {
     let file = damage::File::default();
@@ -547,7 +548,7 @@ fn a_crash_during_a_restore_leaves_the_old_state() {
         let mut driven = open();
         assert!(
             driven.store.restore(&mut &bytes[..cut]).is_err(),
-            "cut at {cut}"
+            "truncated at {cut}"
         );
         assert_eq!(driven.reader().hash().unwrap(), hash);
         if cut % 64 == 0 {
@@ -566,7 +567,7 @@ fn a_crash_during_a_restore_leaves_the_old_state() {
     assert_eq!(
         driven.reader().hash().unwrap(),
         hash,
-        "not committed, so not there"
+        "uncommitted restore should have no effect"
     );
     driven.store.restore(&mut &bytes[..]).unwrap();
     driven.index = 77;
@@ -612,13 +613,13 @@ fn p58_an_unknown_command_ends_the_replica() {
     assert!(error.to_string().contains("1@1"), "{error}");
 }
 
-/// A write waits for all walks through the index that are under way.
+/// A write has to wait for all index scans in progress.
 #[test]
 fn only_one_read_at_a_time_walks_through_many_keys() {
     let mut driven = Driven::in_memory();
     for number in 0..walks::LONG_READ_KEYS {
         let put = put(&format!("many/{number}"), "value");
-        driven.apply(put).expect("there is room");
+        driven.apply(put).expect("put should succeed");
     }
     let shared = &driven.store.reader.shared;
     let range = |end| KeyRange { key: b"many/", end };
@@ -626,11 +627,11 @@ fn only_one_read_at_a_time_walks_through_many_keys() {
     assert!(long.is_some());
     assert!(
         shared.long_walks.not_before.try_lock().is_err(),
-        "others wait"
+        "other long scans should wait"
     );
     assert!(
         shared.turn(&[range(b"many/1")]).is_none(),
-        "a short one doesn't"
+        "a short scan should not wait"
     );
 }
 
@@ -652,7 +653,7 @@ fn a_transaction_has_the_ranges_of_its_compares_and_of_nested_ones() {
     assert_eq!(ends, [&b""[..], &all().range_end]);
 }
 
-/// The threads that may wait are for reads. There are only some hundreds of them.
+/// The blocking pool has only a few hundred threads, which reads need.
 #[tokio::test]
 async fn whoever_waits_for_a_compaction_takes_no_thread() {
     let folder = Folder::new("compactions");

@@ -1,5 +1,5 @@
-//! Walks through many keys. A walk holds the store's lock, and a write waits for all walks under way. So long walks go one by one, and
-//! leave half of the time to writes.
+//! Throttles long index scans. A scan holds the store's read lock and blocks writes, so long scans
+//! run one at a time and leave half of the time to writes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,23 +15,23 @@ use super::point::NEVER_COMPACTED;
 use super::{Reader, Shared};
 use crate::command::command::Kind;
 
-/// A read that walks through this number of keys is long.
+/// A read that scans at least this many keys is long.
 pub const LONG_READ_KEYS: u64 = 1000;
-/// A command that walks through this number of keys is long. It takes about as long as a flush.
+/// A command that scans at least this many keys is long. It takes about as long as an fsync.
 const LONG_COMMAND_KEYS: u64 = 10_000;
-/// The keys that each range counts for beyond its own. They stand for the search for its first key.
+/// A fixed number of keys charged per range, to cover the search for its first key.
 const SEARCH_KEYS: u64 = 4;
 
-/// The turns of long walks.
+/// Serializes long scans.
 #[derive(Default)]
 pub struct LongWalks {
-    /// The holder of the lock walks. It begins no earlier than this time.
+    /// Held by the running scan. The value is the earliest time at which the next scan may start.
     pub(super) not_before: Mutex<Option<Instant>>,
     write_has_waited: AtomicBool,
 }
 
 impl LongWalks {
-    /// Notes that a write waits for the store's lock.
+    /// Records that a write is waiting for the store's lock.
     pub fn write_waits(&self) {
         self.write_has_waited.store(true, Ordering::Relaxed);
     }
@@ -51,7 +51,8 @@ impl LongWalks {
     }
 }
 
-/// The turn of one long walk. If a write has waited for the walk, the next walk waits for as long as this one took.
+/// A permit for one long scan. If the scan blocked a write, the next scan is delayed by this scan's
+/// duration.
 pub struct Turn<'a> {
     write_has_waited: &'a AtomicBool,
     not_before: MutexGuard<'a, Option<Instant>>,
@@ -67,13 +68,13 @@ impl Drop for Turn<'_> {
 }
 
 impl Shared {
-    /// Waits for a turn if a walk through these ranges is long.
+    /// Waits for a permit if scanning these ranges is long.
     pub(super) fn turn(&self, ranges: &[KeyRange<'_>]) -> Option<Turn<'_>> {
         let is_long = self.walks_through(ranges, LONG_READ_KEYS);
         is_long.then(|| self.long_walks.turn())
     }
 
-    /// Waits for a turn if a walk through all leases is long.
+    /// Waits for a permit if scanning all leases is long.
     pub(super) fn turn_for_leases(&self) -> Option<Turn<'_>> {
         self.has_many_leases().then(|| self.long_walks.turn())
     }
@@ -82,7 +83,8 @@ impl Shared {
         self.read().leases.all().size() as u64 >= LONG_READ_KEYS
     }
 
-    /// Returns whether these ranges have at least `keys` keys together. It visits no more than these.
+    /// Returns whether these ranges contain at least `keys` keys in total, without visiting more
+    /// than that.
     fn walks_through(&self, ranges: &[KeyRange<'_>], keys: u64) -> bool {
         let mut left = keys;
         for range in ranges {
@@ -100,25 +102,26 @@ impl Shared {
 }
 
 impl Reader {
-    /// Returns whether a range takes long to read, although its answer may be small.
+    /// Returns whether a range is expensive to read, even if its response is small.
     pub fn is_long_range(&self, request: &RangeRequest) -> bool {
         let ranges = [KeyRange::new(&request.key, &request.range_end)];
         sorts_values(request) || self.shared.walks_through(&ranges, LONG_READ_KEYS)
     }
 
-    /// Does the same for the ranges of a transaction.
+    /// Returns whether the ranges of a transaction are expensive to read.
     pub fn is_long_txn(&self, request: &TxnRequest) -> bool {
         let mut ops = request.success.iter().chain(&request.failure);
-        ops.any(|op| matches!(&op.request, Some(Request::RequestRange(it)) if sorts_values(it)))
+        ops.any(|op| matches!(&op.request, Some(Request::RequestRange(inner)) if sorts_values(inner)))
             || self.shared.walks_through(&ranges(request), LONG_READ_KEYS)
     }
 
-    /// Returns whether the list of all leases takes long to read.
+    /// Returns whether listing all leases is expensive.
     pub fn has_many_leases(&self) -> bool {
         self.shared.has_many_leases()
     }
 
-    /// Returns whether a command may take long to apply. A small command that keeps values may have to copy megabytes.
+    /// Returns whether a command may be expensive to apply. A small command with `ignore_value` may
+    /// have to copy megabytes.
     pub fn is_long_command(&self, command: &Kind) -> bool {
         if !keys_of_kept_values(command).is_empty() {
             return true;
@@ -136,7 +139,7 @@ fn sorts_values(request: &RangeRequest) -> bool {
     request.sort_target == SortTarget::Value as i32
 }
 
-/// Returns the ranges and single keys that a transaction may visit, in both of its branches.
+/// Returns the ranges and keys that either branch of a transaction may visit.
 pub fn ranges(request: &TxnRequest) -> Vec<KeyRange<'_>> {
     let compares = request.compare.iter();
     let mut all: Vec<_> = compares
@@ -144,11 +147,11 @@ pub fn ranges(request: &TxnRequest) -> Vec<KeyRange<'_>> {
         .collect();
     for op in request.success.iter().chain(&request.failure) {
         match &op.request {
-            Some(Request::RequestRange(it)) => all.push(KeyRange::new(&it.key, &it.range_end)),
-            Some(Request::RequestDeleteRange(it)) => {
-                all.push(KeyRange::new(&it.key, &it.range_end));
+            Some(Request::RequestRange(inner)) => all.push(KeyRange::new(&inner.key, &inner.range_end)),
+            Some(Request::RequestDeleteRange(inner)) => {
+                all.push(KeyRange::new(&inner.key, &inner.range_end));
             }
-            Some(Request::RequestPut(it)) => all.push(KeyRange::new(&it.key, &[])),
+            Some(Request::RequestPut(inner)) => all.push(KeyRange::new(&inner.key, &[])),
             Some(Request::RequestTxn(nested)) => all.extend(ranges(nested)),
             None => {}
         }

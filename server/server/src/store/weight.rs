@@ -1,4 +1,4 @@
-//! The sizes of answers before they are read, and of writes before they are proposed. The index knows them.
+//! Estimates response and write sizes from the index, before anything is read or proposed.
 
 use bytes::Bytes;
 use little_raft_api::etcdserverpb::request_op::Request;
@@ -14,11 +14,11 @@ use super::range::{limit, passes, wanted};
 use super::record::HEADER_BYTES;
 use crate::command::command::Kind;
 
-/// The bytes of a lease in a list: its id, and the tags around it.
+/// The encoded size of one lease in a list, including protobuf tags.
 const LISTED_LEASE_BYTES: u64 = 12;
 
 impl Reader {
-    /// Returns about how many bytes the answer to a range request would have now.
+    /// Estimates the size of the response to a range request.
     pub fn weigh(&self, request: &RangeRequest) -> u64 {
         let range = KeyRange {
             key: &request.key,
@@ -41,16 +41,17 @@ impl Reader {
             sum += bytes;
             largest = bytes.max(largest);
         }
-        // In another order than that of the keys, any of them may be the first ones.
+        // In any order other than key order, the largest keys may be the ones within the limit.
         sum.min(largest.saturating_mul(limit(request) as u64))
     }
 
-    /// Does the same for the list of all leases.
+    /// Estimates the size of the list of all leases.
     pub fn weigh_leases(&self) -> u64 {
         self.shared.read().leases.all().size() as u64 * LISTED_LEASE_BYTES
     }
 
-    /// Does the same for a put or a deletion that returns what it replaces, or for a transaction. Other answers are small.
+    /// Estimates the response size of a transaction, or of a put or deletion that returns previous
+    /// values. Other responses are small.
     pub fn weigh_command(&self, command: &Kind) -> u64 {
         match command {
             Kind::Put(request) => self.weigh(&range(&request.key, &Bytes::new())),
@@ -60,14 +61,15 @@ impl Reader {
         }
     }
 
-    /// Does the same for a transaction, whichever branch runs. It visits no more keys than the transaction itself may. If the branches
-    /// have more, the answer counts as the largest one that is allowed.
+    /// Estimates the response size of a transaction's larger branch. Visits no more keys than the
+    /// transaction itself may, and returns the maximum response size if the branches contain more.
     pub fn weigh_txn(&self, request: &TxnRequest) -> u64 {
         let bytes = self.weigh_branches(request, &Budget::new(Some(LIMITS)));
         bytes.unwrap_or(LIMITS.bytes).min(LIMITS.bytes)
     }
 
-    /// Returns the most bytes that a command would add to the store now. A put that keeps its value stores that value again.
+    /// Returns the maximum number of bytes that a command would add to the store. A put with
+    /// `ignore_value` stores the existing value again.
     pub fn cost(&self, command: &Kind) -> u64 {
         let sent = match command {
             Kind::Put(request) => put_cost(request),

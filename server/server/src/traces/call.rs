@@ -1,4 +1,4 @@
-//! The span of a call, and how the code that answers the call finds it.
+//! The span of a request, and its propagation to the handler.
 
 use axum::http::HeaderMap;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
@@ -8,10 +8,11 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracer;
 use tonic::Code;
 
-/// The longest `traceparent` or `tracestate` that is read, as the W3C suggests. Each span that waits for the collector keeps the state.
+/// The maximum accepted length of `traceparent` or `tracestate`, as the W3C recommends. Every
+/// queued span holds a copy of the state.
 const HEADER_BYTES_MAX: usize = 512;
 
-/// The names of gRPC's codes, by number, as OpenTelemetry writes them.
+/// The gRPC status code names as spelled by OpenTelemetry, indexed by code.
 const CODES: [&str; 17] = [
     "OK",
     "CANCELLED",
@@ -31,7 +32,7 @@ const CODES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
-/// The codes that mark a span as failed, as in etcd. The others are the client's fault.
+/// The codes that mark a span as failed, as in etcd. The others are client errors.
 const FAILURES: [Code; 6] = [
     Code::Unknown,
     Code::DeadlineExceeded,
@@ -42,15 +43,15 @@ const FAILURES: [Code; 6] = [
 ];
 
 tokio::task_local! {
-    /// The traced call that this task answers.
+    /// The traced request that this task is handling.
     static CURRENT: CallSpan;
 }
 
-/// The span of a call that is among the samples.
+/// The span of a sampled request.
 #[derive(Clone)]
 pub(crate) struct CallSpan {
     pub(super) tracer: SdkTracer,
-    /// It holds the span.
+    /// The context that holds the span.
     pub(super) context: Context,
 }
 
@@ -67,17 +68,17 @@ impl CallSpan {
         })
     }
 
-    /// Returns the call that this task answers, if it is traced.
+    /// Returns the span of the current task's request, if it is traced.
     pub(super) fn current() -> Option<Self> {
         CURRENT.try_with(Self::clone).ok()
     }
 
-    /// Does work for this call. Its writes become children of this span.
+    /// Runs `work` within this span, so that its writes become child spans.
     pub(crate) fn over<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
         CURRENT.scope(self.clone(), work)
     }
 
-    /// Ends the span with this code of gRPC.
+    /// Ends the span with a gRPC status code.
     pub(crate) fn end(&self, code: usize) {
         let (span, name) = (self.context.span(), CODES.get(code).unwrap_or(&"UNKNOWN"));
         span.set_attribute(KeyValue::new("rpc.response.status_code", *name));
@@ -88,7 +89,7 @@ impl CallSpan {
     }
 }
 
-/// Makes work a part of the call that this task answers, also if another task does it.
+/// Attaches `work` to the current request's span, even if it runs on another task.
 pub(crate) fn in_this_call<F: Future>(work: F) -> impl Future<Output = F::Output> {
     let call = CallSpan::current();
     async move {
@@ -99,7 +100,7 @@ pub(crate) fn in_this_call<F: Future>(work: F) -> impl Future<Output = F::Output
     }
 }
 
-/// The metadata of a call, as OpenTelemetry reads it.
+/// Adapts request headers for OpenTelemetry's propagator.
 struct Headers<'a>(&'a HeaderMap);
 
 impl Extractor for Headers<'_> {

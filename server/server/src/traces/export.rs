@@ -1,4 +1,4 @@
-//! The way of spans to the collector. OpenTelemetry's library sends them, and this file bounds its time and reports its failures.
+//! Wraps OpenTelemetry's span exporter to add a timeout and report failures.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,29 +10,29 @@ use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 use tokio::runtime::Handle;
 use tonic::transport::{Endpoint, Uri};
 
-/// Time that the collector gets for a batch of spans.
+/// The timeout for exporting one batch of spans.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The shortest time between two warnings.
+/// The minimum interval between warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Sends batches of spans. A batch that fails is lost.
+/// Exports batches of spans. A failed batch is dropped.
 #[derive(Debug)]
 pub(super) struct Exporter {
     otlp: Arc<opentelemetry_otlp::SpanExporter>,
     collector: Uri,
-    /// The library exports on a thread of its own, which has no timers.
+    /// Needed because the SDK exports on its own thread, which has no timers.
     runtime: Handle,
     warned: Mutex<Option<Instant>>,
 }
 
 impl Exporter {
-    /// It connects when there are spans, and again after each failure.
+    /// Creates an exporter that connects lazily and reconnects after each failure.
     pub(super) fn new(collector: Uri) -> Result<Self, ExporterBuildError> {
         let endpoint = Endpoint::from(collector.clone()).connect_timeout(TIMEOUT);
         let otlp = opentelemetry_otlp::SpanExporter::builder()
             .with_tonic()
             .with_channel(endpoint.connect_lazy())
-            // The stop would wait for the attempts.
+            // Retries would delay shutdown.
             .with_retry_policy(RetryPolicy::disabled());
         Ok(Self {
             otlp: Arc::new(otlp.build()?),
@@ -48,8 +48,8 @@ impl Exporter {
             *warned = Some(Instant::now());
             let collector = &self.collector;
             tracing::warn!(
-                "traces are lost, because the collector doesn't take them: {error}; start it at {collector}, or correct \
-                 --distributed-tracing-address"
+                "dropping traces because the export failed: {error}; start the collector at \
+                 {collector}, or correct --distributed-tracing-address"
             );
         }
     }
@@ -67,7 +67,7 @@ impl SpanExporter for Exporter {
     }
 
     fn set_resource(&mut self, resource: &Resource) {
-        let otlp = Arc::get_mut(&mut self.otlp).expect("it is set before the first batch");
+        let otlp = Arc::get_mut(&mut self.otlp).expect("resource should be set before the first export");
         otlp.set_resource(resource);
     }
 }

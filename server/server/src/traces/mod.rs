@@ -1,4 +1,5 @@
-//! Traces of calls, for a collector of OpenTelemetry. Each call is a span, named as in etcd. The stages of a write are its children.
+//! OpenTelemetry tracing. Each request is a span, named as in etcd, and the stages of a write are
+//! its child spans.
 
 mod call;
 mod export;
@@ -17,10 +18,10 @@ pub(crate) use call::{CallSpan, in_this_call};
 use export::Exporter;
 pub(crate) use stages::propose;
 
-/// Time that the collector gets for the last spans when the server stops.
+/// The timeout for exporting the remaining spans at shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Makes spans, and sends them to the collector.
+/// Creates spans and exports them to the collector.
 #[derive(Clone)]
 pub struct Traces {
     provider: SdkTracerProvider,
@@ -28,17 +29,20 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// Starts to send spans on this runtime. If that can't be done, the log says why, and the server goes on without traces.
+    /// Starts exporting spans on the current runtime. On failure, logs the error and returns
+    /// `None`, so that the server runs without tracing.
     pub(crate) fn start(config: &TraceConfig) -> Option<Self> {
         let exporter = Exporter::new(config.collector.clone()).inspect_err(|error| {
-            tracing::error!("no traces are sent: {error}; correct the variables that begin with OTEL_, and restart the server");
+            tracing::error!("tracing is disabled: {error}; correct the OTEL_* environment variables and \
+                 restart the server");
         });
         let instance = config.instance.clone();
         let resource = Resource::builder()
             .with_service_name(config.service.clone())
             .with_attributes(instance.map(|id| KeyValue::new("service.instance.id", id)));
         let own_choice = Sampler::TraceIdRatioBased(config.share);
-        // Its queue has a bound, and drops the spans that don't fit. So no call waits for the collector.
+        // The batch queue is bounded and drops spans when full, so requests never wait for the
+        // collector.
         let provider = SdkTracerProvider::builder()
             .with_batch_exporter(exporter.ok()?)
             .with_sampler(Sampler::ParentBased(Box::new(own_choice)))
@@ -48,16 +52,17 @@ impl Traces {
         Some(Self { provider, tracer })
     }
 
-    /// Begins the span of a call to this method, like `etcdserverpb.KV/Put`, if the call is among the samples.
+    /// Starts a span for a request to `method`, such as `etcdserverpb.KV/Put`, if the request is
+    /// sampled.
     pub(crate) fn begin(&self, method: &str, headers: &HeaderMap) -> Option<CallSpan> {
         CallSpan::begin(&self.tracer, method, headers)
     }
 
-    /// Sends the spans that wait, if the collector takes them soon.
+    /// Flushes the queued spans, with a short timeout.
     pub(crate) async fn stop(&self) {
         let provider = self.provider.clone();
         let stop = move || provider.shutdown_with_timeout(STOP_TIMEOUT);
-        // Spans that are lost are no failure of the server.
+        // Losing spans is not a server failure.
         drop(tokio::task::spawn_blocking(stop).await);
     }
 }

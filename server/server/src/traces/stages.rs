@@ -1,4 +1,4 @@
-//! The stages of a write, as children of its call's span.
+//! Records the stages of a write as child spans of its request.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -12,7 +12,7 @@ use opentelemetry::trace::{Span, Tracer};
 
 use super::CallSpan;
 
-/// Proposes a command. If this task answers a traced call, each stage of the command becomes a span.
+/// Proposes a command. If the current request is traced, each stage of the proposal becomes a span.
 pub(crate) async fn propose<M: RawStateMachine>(
     replica: &Replica<M>,
     command: M::Command,
@@ -33,10 +33,11 @@ pub(crate) async fn propose<M: RawStateMachine>(
     applied
 }
 
-/// A traced write. Its spans are made when it is dropped, because the client of a very slow write leaves before the answer.
+/// A traced write. Its spans are created on drop, because the client of a very slow write may
+/// disconnect before the response.
 struct Write {
     call: CallSpan,
-    /// On both clocks: the wall clock may jump meanwhile.
+    /// The start time on both clocks, because the wall clock may jump.
     begun: (SystemTime, Instant),
     stopwatch: Stopwatch,
     is_applied: bool,
@@ -49,7 +50,7 @@ impl Drop for Write {
             let end = stages.get(at + 1).map(|(_, start)| *start);
             let name = match stage {
                 Some(Stage::Queued) => "queue",
-                // A leader forwards nothing.
+                // A leader does not forward proposals.
                 None if end == Some(from) => continue,
                 None => "forward",
                 Some(Stage::Flushed) => "flush here",

@@ -1,4 +1,4 @@
-//! The measurements of the last second.
+//! Throughput and latency over the last second.
 
 use std::time::{Duration, Instant};
 
@@ -6,22 +6,23 @@ use little_raft::status::Event;
 use little_raft_page::frame::Figures;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Times of a stage that are kept. A busy server has more in a second, and these are as good.
+/// The maximum number of latency samples per stage and second. This is enough for a representative
+/// result.
 const TIMES_MAX: usize = 4096;
 
-/// Measurements of the current second, and the figures of the one before.
+/// The samples of the current second, and the statistics of the previous one.
 #[derive(Default)]
 pub struct Measured {
     begun: Option<(Instant, u64)>,
     flushes: u64,
-    /// In the order of [`Stage`](little_raft::status::Stage).
+    /// Indexed by [`Stage`](little_raft::status::Stage).
     stages: [Vec<Duration>; 4],
     answered: Vec<Duration>,
     before: Option<Figures>,
 }
 
 impl Measured {
-    /// Takes in what the replica tells.
+    /// Records a replica event.
     pub fn hear(&mut self, event: &Event) {
         match event {
             Event::Flushed(_) => self.flushes += 1,
@@ -32,12 +33,12 @@ impl Measured {
         }
     }
 
-    /// A write was answered after this time.
+    /// Records the end-to-end latency of a write.
     pub fn answered(&mut self, time: Duration) {
         keep(&mut self.answered, time);
     }
 
-    /// Returns the figures of the last whole second. By now, all up to the index `committed` is committed.
+    /// Returns the statistics of the last full second. `committed` is the current commit index.
     pub fn figures(&mut self, committed: u64) -> Option<Figures> {
         let now = Instant::now();
         let Some((begun, before)) = self.begun else {
@@ -48,7 +49,8 @@ impl Measured {
         if time >= SECOND {
             let a_second = |count: u64| count as f64 / time.as_secs_f64();
             let mut answered = std::mem::take(&mut self.answered);
-            // Nobody may have watched for long, and what was counted then would be too little.
+            // Samples are collected only while a dashboard is open, so discard the result after a
+            // long gap.
             self.before = (time < 2 * SECOND).then(|| Figures {
                 writes: a_second(committed.saturating_sub(before)),
                 flushes: a_second(self.flushes),
@@ -69,7 +71,7 @@ fn keep(times: &mut Vec<Duration>, time: Duration) {
     }
 }
 
-/// Returns the time, in milliseconds, that this part of them doesn't exceed. Without any, it's 0.
+/// Returns the quantile `part` of the samples in milliseconds, or 0 if there are none.
 fn quantile(times: &mut [Duration], part: f64) -> f64 {
     let Some(last) = times.len().checked_sub(1) else {
         return 0.0;

@@ -1,7 +1,7 @@
-//! All that this member knows of itself, moment by moment, for the page that shows the group.
+//! Publishes this member's state to the dashboard as a sequence of frames.
 //!
-//! The replica's threads only note what has happened. One task looks at the replica whenever something has, and ten times a second
-//! while somebody watches.
+//! The replica's threads only record events. A single task samples the replica after each event,
+//! and ten times per second while a dashboard is open.
 
 mod figures;
 
@@ -19,17 +19,17 @@ use tokio::sync::{Notify, watch};
 use self::figures::Measured;
 use crate::events::page_event;
 
-/// The moments that are kept for those who come later. Each has something that has happened.
+/// The number of past frames kept for new subscribers. Each contains at least one event.
 const PAST_MAX: usize = 1000;
-/// Time between two looks while somebody watches.
+/// The sampling interval while a dashboard is open.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The moments of this member.
+/// This member's frame history and subscribers.
 pub struct Views {
     id: ReplicaId,
-    /// Names the start of this process.
+    /// Identifies this run of the process.
     pub start: u64,
-    /// Whether somebody watches. A busy replica tells so much that even to ask for that must cost nothing.
+    /// Whether a dashboard is open. It is checked for every event, so it must be cheap to read.
     is_watched: AtomicBool,
     noted: Mutex<Noted>,
     has_events: Notify,
@@ -37,7 +37,7 @@ pub struct Views {
     is_over: watch::Sender<bool>,
 }
 
-/// The news since the last look.
+/// The events and measurements since the last sample.
 #[derive(Default)]
 struct Noted {
     events: Vec<PageEvent>,
@@ -45,7 +45,7 @@ struct Noted {
 }
 
 impl Views {
-    /// Creates the views of the replica `id`.
+    /// Creates an empty history for the replica `id`.
     pub fn new(id: ReplicaId) -> Arc<Self> {
         Arc::new(Self {
             id,
@@ -58,7 +58,7 @@ impl Views {
         })
     }
 
-    /// Takes in what the replica tells.
+    /// Records a replica event.
     pub fn hear(&self, event: &Event) {
         if self.is_watched.load(Ordering::Relaxed) {
             lock(&self.noted).measured.hear(event);
@@ -69,14 +69,14 @@ impl Views {
         }
     }
 
-    /// A write was answered after this time.
+    /// Records the end-to-end latency of a write.
     pub fn answered(&self, time: Duration) {
         if self.is_watched.load(Ordering::Relaxed) {
             lock(&self.noted).measured.answered(time);
         }
     }
 
-    /// Returns the moments of late, and those that come until the replica stops.
+    /// Returns the recent frames, and a stream of new ones that ends when the replica stops.
     pub fn watch(
         &self,
     ) -> (
@@ -84,7 +84,7 @@ impl Views {
         impl Stream<Item = Arc<Frame>> + Send + use<>,
     ) {
         let (past, now) = self.moments.watch();
-        // The task may have slept since nobody watched.
+        // Wake the sampling task, which sleeps while no dashboard is open.
         self.has_events.notify_one();
         let mut is_over = self.is_over.subscribe();
         let now = now.take_until(Box::pin(async move {
@@ -93,14 +93,14 @@ impl Views {
         (past, now)
     }
 
-    /// Looks at the replica whenever something has happened, until it has stopped or `stopping` is set. `status` also says since when the archive
-    /// is behind.
+    /// Samples the replica until it stops or `stopping` is set. `status` also returns the time
+    /// since which the archive has been lagging.
     pub async fn run(
         &self,
         status: impl Fn() -> (Status, Option<SystemTime>),
         mut stopping: watch::Receiver<bool>,
     ) {
-        // It runs again after a repair.
+        // This is called again after a repair.
         self.is_over.send_replace(false);
         tokio::select! {
             () = self.look(status) => {}
@@ -142,7 +142,7 @@ impl Views {
     }
 }
 
-/// Returns the replica as the page shows it. Its name is for others to say.
+/// Returns the replica's dashboard state. The name is filled in by the subscriber.
 fn seen(status: &Status) -> Replica {
     let own = status.members.iter().find(|member| member.id == status.id);
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
@@ -168,7 +168,7 @@ fn seen(status: &Status) -> Replica {
     }
 }
 
-/// Returns a state as the page has it.
+/// Converts a Raft state to the dashboard's type.
 pub fn state(state: State) -> frame::State {
     match state {
         State::Follower => frame::State::Follower,
@@ -178,7 +178,7 @@ pub fn state(state: State) -> frame::State {
     }
 }
 
-/// Returns the part of a member in its group.
+/// Returns a member's role in the cluster.
 pub fn part(member: &Member) -> Part {
     match member.role {
         _ if member.witness => Part::Witness,
@@ -196,7 +196,7 @@ fn follower(follower: &Follower) -> frame::Follower {
     }
 }
 
-/// Returns a number that no other start of this server has.
+/// Returns a number that is unique to this run of the server.
 fn started() -> u64 {
     let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     time.map_or(0, |time| time.as_nanos() as u64)

@@ -1,4 +1,4 @@
-//! A watch of the server's own, for those who wait for a key to change.
+//! An internal watch, for server code that waits for a key to change.
 
 use std::sync::Arc;
 
@@ -9,27 +9,28 @@ use super::hub::Hub;
 use super::mailbox::Mailbox;
 use crate::store::Wanted;
 
-/// The only watch in its mailbox.
+/// The ID of the only watch in the mailbox.
 const WATCH: i64 = 0;
 
-/// Gives the events that it wants, in order.
+/// Yields matching events in order.
 pub struct Follow {
     hub: Arc<Hub>,
     mailbox: Arc<Mailbox>,
     wanted: Wanted,
-    /// The first revision whose events it has not given.
+    /// The first revision that has not been returned yet.
     next: i64,
 }
 
 impl Follow {
-    /// Begins with the events of revision `from`.
+    /// Starts watching at revision `from`.
     ///
     /// # Panics
-    /// If it wants an empty range.
+    ///
+    /// Panics if the range is empty.
     pub fn new(hub: &Arc<Hub>, wanted: Wanted, from: i64) -> Self {
         let mailbox = hub.open();
         let has_keys = hub.add(&wanted, WATCH, &mailbox);
-        assert!(has_keys, "a range that is followed has keys");
+        assert!(has_keys, "watched range must not be empty");
         if from <= hub.revisions().0 {
             mailbox.put(WATCH, from);
         }
@@ -41,10 +42,11 @@ impl Follow {
         }
     }
 
-    /// Waits for events. Returns `None` if the next ones are compacted.
+    /// Waits for the next events. Returns `None` if they have been compacted.
     ///
     /// # Errors
-    /// If the store is damaged.
+    ///
+    /// Returns an error if the store is corrupt.
     pub async fn next(&mut self) -> Result<Option<Vec<Event>>, Status> {
         loop {
             let due = self.mailbox.take().await;

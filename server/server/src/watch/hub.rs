@@ -1,4 +1,5 @@
-//! The watches of all streams, by their keys. The hub looks at each write once, and wakes only the streams that want it.
+//! An index of all watches by key range. The hub examines each write once and wakes only the
+//! streams that watch it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,32 +17,32 @@ use super::source::{Source, WatchMemoryPermit};
 use crate::command::Caller;
 use crate::store::{Edge, Events, Reader, Refusal, Wanted, one_key, span};
 
-/// Knows who watches what.
+/// The registry of all watches.
 pub struct Hub {
     reader: Reader,
-    /// Where streams read their events.
+    /// The source from which streams read their events.
     pub source: Source,
     watches: Mutex<IntervalTree<Edge, Watches>>,
-    /// All writes up to this revision were put into the mailboxes of the streams that want them. It changes while `watches` is
-    /// locked.
+    /// The revision up to which all writes have been dispatched to mailboxes. Updated only while
+    /// `watches` is locked.
     seen: watch::Sender<i64>,
     streams: AtomicU64,
-    /// The time after which an idle watch hears that nothing has happened, if it asks for that.
+    /// The interval between progress notifications for idle watches that request them.
     pub progress_interval: Duration,
 }
 
-/// The watches of one range, by the numbers of their stream and their own.
+/// The watches on one range, keyed by stream ID and watch ID.
 type Watches = BTreeMap<(u64, i64), Arc<Mailbox>>;
 
-/// Returns the edges of the wanted keys, or `None` if there are none.
+/// Returns the bounds of the watched range, or `None` if it is empty.
 fn keys(wanted: &Wanted) -> Option<Range<Edge>> {
     let keys = span(&wanted.key, &wanted.range_end);
     (keys.start < keys.end).then_some(keys)
 }
 
 impl Hub {
-    /// Creates a hub for the watches of this store. An idle watch hears of its progress after `progress_interval`, if it asks
-    /// for that.
+    /// Creates a hub for a store. Idle watches that request progress notifications get one every
+    /// `progress_interval`.
     pub fn new(reader: Reader, progress_interval: Duration) -> Self {
         Self {
             progress_interval,
@@ -57,12 +58,12 @@ impl Hub {
         self.watches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wakes streams as long as the store is open.
+    /// Dispatches writes to streams until the store is closed.
     pub async fn run(&self) {
         let mut revisions = self.reader.revisions();
         loop {
             let newest = *revisions.borrow_and_update();
-            // The store reports its failure itself.
+            // A store failure is reported elsewhere.
             if self.look_up_to(newest).await.is_err() || revisions.changed().await.is_err() {
                 return;
             }
@@ -80,7 +81,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Reads nothing if nobody watches.
+    /// Skips ahead to `newest` if there are no watches, and returns whether it did.
     fn skip(&self, newest: i64) -> bool {
         let watches = self.watches();
         let is_idle = watches.max_interval_end().is_none();
@@ -102,7 +103,8 @@ impl Hub {
         self.seen.send_replace(upto);
     }
 
-    /// Some writes are compacted, so any watch may have missed one. Each finds out by itself.
+    /// Wakes all watches after writes were compacted before being dispatched. Each watch then
+    /// detects whether it missed any.
     fn wake_all(&self, upto: i64) {
         let watches = self.watches();
         let first = self.seen() + 1;
@@ -112,20 +114,23 @@ impl Hub {
         self.seen.send_replace(upto);
     }
 
-    /// Checks the right to watch a range.
+    /// Checks the permission to watch a range.
     ///
     /// # Errors
-    /// If the caller may not read all of it.
+    ///
+    /// Returns an error unless the caller may read the entire range.
     pub fn permit(&self, caller: &Caller, wanted: &Wanted) -> Result<(), Refusal> {
         let auth = self.reader.auth();
         auth.rights(caller)?.read(&wanted.key, &wanted.range_end)
     }
 
-    /// Reads the next events of a watch: from `next` on, but none before `due`. Moves `next` behind them, and notes in the mailbox
-    /// if there are more. Returns `None` if they are compacted.
+    /// Reads a watch's next events, starting at the later of `next` and `due`. Advances `next`, and
+    /// requeues the watch in the mailbox if more events remain. Returns `None` if the events have
+    /// been compacted.
     ///
     /// # Errors
-    /// If they can't be read.
+    ///
+    /// Returns an error if the events cannot be read.
     pub async fn read(
         &self,
         mailbox: &Mailbox,
@@ -133,7 +138,7 @@ impl Hub {
         wanted: &Wanted,
         next: &mut i64,
     ) -> Result<Option<(Vec<Event>, i64, WatchMemoryPermit)>, Status> {
-        // The hub puts only revisions into the mailbox that the store has. A page may end before them.
+        // Every revision in the mailbox is already in the store, but a batch may end before it.
         let newest = self.reader.revision();
         let Some((read, memory)) = self.source.next(wanted, due.max(*next)).await? else {
             return Ok(None);
@@ -145,14 +150,14 @@ impl Hub {
         Ok(Some((read.events, read.upto, memory)))
     }
 
-    /// Returns the mailbox of a new stream.
+    /// Creates the mailbox of a new stream.
     pub fn open(&self) -> Arc<Mailbox> {
         let stream = self.streams.fetch_add(1, Ordering::Relaxed);
         Arc::new(Mailbox::new(stream))
     }
 
-    /// From now on, wakes the stream of `mailbox` when something is written that this watch wants. It may have missed what is
-    /// committed already. Returns `false` if its range is empty.
+    /// Registers a watch, so that future matching writes wake the stream of `mailbox`. Writes that
+    /// are already committed may not be dispatched. Returns `false` if the range is empty.
     pub fn add(&self, wanted: &Wanted, watch: i64, mailbox: &Arc<Mailbox>) -> bool {
         let Some(keys) = keys(wanted) else {
             return false;
@@ -163,9 +168,9 @@ impl Hub {
         true
     }
 
-    /// Ends a watch.
+    /// Unregisters a watch.
     pub fn remove(&self, wanted: &Wanted, watch: i64, mailbox: &Mailbox) {
-        let keys = keys(wanted).expect("an empty range was not added");
+        let keys = keys(wanted).expect("registered range should not be empty");
         let mut watches = self.watches();
         if let Some(same) = watches.get_mut(&keys) {
             same.remove(&(mailbox.stream, watch));
@@ -176,19 +181,19 @@ impl Hub {
         mailbox.remove(watch);
     }
 
-    /// Returns the revision up to which all writes were put into the mailboxes.
+    /// Returns the revision up to which all writes have been dispatched.
     pub fn seen(&self) -> i64 {
         *self.seen.borrow()
     }
 
-    /// Waits until everything up to this revision was put into the mailboxes.
+    /// Waits until all writes up to `revision` have been dispatched.
     pub async fn reach(&self, revision: i64) {
         let mut seen = self.seen.subscribe();
-        // This fails only when the hub is gone.
+        // Fails only if the hub has been dropped.
         drop(seen.wait_for(|seen| *seen >= revision).await);
     }
 
-    /// Returns the newest and the compacted revision.
+    /// Returns the latest revision and the compaction revision.
     pub fn revisions(&self) -> (i64, i64) {
         (self.reader.revision(), self.reader.compacted())
     }

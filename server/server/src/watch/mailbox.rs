@@ -1,4 +1,4 @@
-//! The watches of one stream that have something to read.
+//! Tracks which watches of a stream have pending events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -6,27 +6,27 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-/// Holds at most one revision a watch, however much is written.
+/// Holds at most one revision per watch, regardless of the number of writes.
 pub struct Mailbox {
-    /// The number of the stream.
+    /// The stream ID.
     pub stream: u64,
     due: Mutex<Due>,
     arrived: Notify,
 }
 
-/// Invariant: `revisions` and `by_revision` say the same.
+/// Invariant: `revisions` and `by_revision` contain the same pairs.
 #[derive(Default)]
 struct Due {
-    /// The first revision to read, by watch.
+    /// The first unread revision of each watch.
     revisions: BTreeMap<i64, i64>,
     /// The same pairs as (revision, watch).
     by_revision: BTreeSet<(i64, i64)>,
-    /// The watch whose turn it was last.
+    /// The most recently served watch.
     last: i64,
 }
 
 impl Due {
-    /// Takes the next watch after the last one, so that each gets its turn.
+    /// Takes the next watch in round-robin order.
     fn take(&mut self) -> Option<(i64, i64)> {
         let mut after = self.revisions.range((Excluded(self.last), Unbounded));
         let next = after.next().or_else(|| self.revisions.first_key_value());
@@ -53,7 +53,7 @@ impl Due {
 }
 
 impl Mailbox {
-    /// Creates an empty mailbox for the stream with this number.
+    /// Creates an empty mailbox for the stream with this ID.
     pub fn new(stream: u64) -> Self {
         Self {
             stream,
@@ -66,13 +66,13 @@ impl Mailbox {
         self.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that a watch has events to read from `revision` on.
+    /// Records that a watch has events starting at `revision`.
     pub fn put(&self, watch: i64, revision: i64) {
         self.due().put(watch, revision);
         self.arrived.notify_one();
     }
 
-    /// Waits until a watch has events to read. Returns its id, and the first revision to read.
+    /// Waits until a watch has pending events. Returns its ID and its first unread revision.
     pub async fn take(&self) -> (i64, i64) {
         loop {
             if let Some(next) = self.due().take() {
@@ -82,17 +82,17 @@ impl Mailbox {
         }
     }
 
-    /// Forgets a watch that has ended.
+    /// Removes a watch that has ended.
     pub fn remove(&self, watch: i64) {
         self.due().remove(watch);
     }
 
-    /// Returns whether a watch has something to read.
+    /// Returns whether a watch has pending events.
     pub fn has(&self, watch: i64) -> bool {
         self.due().revisions.contains_key(&watch)
     }
 
-    /// Returns the first revision that a watch has to read, if there is one.
+    /// Returns the earliest unread revision across all watches, if any.
     pub fn first(&self) -> Option<i64> {
         let due = self.due();
         due.by_revision.first().map(|(revision, _)| *revision)
@@ -112,7 +112,7 @@ mod tests {
         let mut due = mailbox.due();
         for expected in [(1, 10), (2, 20), (3, 30), (1, 11)] {
             assert_eq!(due.take(), Some(expected));
-            // The first watch is never done.
+            // The first watch always has more events.
             due.put(1, 11);
         }
     }

@@ -1,11 +1,11 @@
-//! Watches: clients that hear of each write to some keys.
+//! Watches, which notify clients of every write to a range of keys.
 //!
-//! Nobody keeps events for a watch. A stream reads them from the store when its client can take them, so a slow client costs little
-//! memory and delays nobody:
+//! Events are not buffered per watch. A stream reads them from the store when its client is ready,
+//! so a slow client uses little memory and does not delay others:
 //!
 //! ```text
-//!   store --newest revision--> hub --first revision to read--> mailbox of a stream --> next answer
-//!                                  (only if one of its watches wants the key)
+//!   store --latest revision--> hub --first revision to read--> mailbox of a stream --> next response
+//!                                  (only if one of its watches covers the key)
 //! ```
 
 mod follow;

@@ -1,5 +1,5 @@
-//! The events of the store, for streams. However many streams read at once, they hold up no other reads, and their answers take
-//! a bounded amount of memory.
+//! Reads events from the store for watch streams. It limits concurrency and response memory, so
+//! that any number of streams cannot starve other reads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,30 +12,32 @@ use crate::status::{refused, too_much_unread};
 use crate::store::{Events, Reader, Refusal, Wanted};
 use crate::work::offload;
 
-/// The most streams that read old events from the disk at once. Each takes a thread, and other reads need threads, too.
+/// The maximum number of streams that read old events from disk concurrently. Each occupies a
+/// blocking thread, which other reads also need.
 const TURNS: usize = 4;
-/// A stream that is fewer revisions behind than this is nearly up to date.
+/// A stream that lags by fewer revisions than this is nearly up to date.
 const NEAR: i64 = 64;
-/// The KiB that large answers may take until their clients have them. All other answers are smaller than a page.
+/// The memory limit for undelivered large responses, in KiB. All other responses are smaller than
+/// one batch.
 const LARGE_KIB: usize = 512 << 10;
-/// Time that a large answer waits for the clients of others.
+/// How long a large response waits for memory held by other clients.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Reads events.
+/// A rate-limited reader of events.
 pub struct Source {
     reader: Reader,
-    /// The turns of streams that are far behind. Those that are nearly up to date have turns of their own: else the writing of a
-    /// few new events to the disk would put them behind thousands of others.
+    /// Permits for streams that lag far behind. Nearly up-to-date streams have separate permits,
+    /// because a flush of new events would otherwise queue them behind thousands of others.
     far: Semaphore,
     near: Semaphore,
     large: Arc<Semaphore>,
 }
 
-/// The memory that a large answer takes until it is dropped.
+/// A memory reservation for a large response, released on drop.
 pub type WatchMemoryPermit = Option<OwnedSemaphorePermit>;
 
 impl Source {
-    /// Creates a source of the events of this store.
+    /// Creates an event source for a store.
     pub fn new(reader: Reader) -> Self {
         Self {
             reader,
@@ -45,10 +47,11 @@ impl Source {
         }
     }
 
-    /// Reads the next events of a client. Returns `None` if they are compacted.
+    /// Reads a client's next events. Returns `None` if they have been compacted.
     ///
     /// # Errors
-    /// If the store is damaged, or clients leave too many large answers unread.
+    ///
+    /// Returns an error if the store is corrupt or too many large responses are unread.
     pub async fn next(
         &self,
         wanted: &Wanted,
@@ -71,7 +74,7 @@ impl Source {
         let memory = Arc::clone(&self.large).acquire_many_owned(kib);
         let memory = timeout(OTHERS_TIMEOUT, memory).await;
         let memory = memory.map_err(|_| too_much_unread())?;
-        Ok(memory.expect("nobody closes it"))
+        Ok(memory.expect("semaphore should never be closed"))
     }
 
     async fn in_turn(
@@ -87,16 +90,17 @@ impl Source {
         let is_short = self.reader.is_short(wanted, from);
         let _turn = match is_short {
             true => None,
-            false => Some(turns.acquire().await.expect("nobody closes it")),
+            false => Some(turns.acquire().await.expect("semaphore should never be closed")),
         };
         self.page(wanted, from, may_be_large, is_short).await
     }
 
-    /// Reads events at once. Returns `None` if they are compacted. Leaves out a first revision that is larger than a page,
-    /// unless `may_be_large` is set.
+    /// Reads events without waiting for a permit. Returns `None` if they have been compacted. If
+    /// the first revision alone exceeds the batch size, it is omitted unless `may_be_large` is set.
     ///
     /// # Errors
-    /// If the store is damaged.
+    ///
+    /// Returns an error if the store is corrupt.
     pub async fn read(
         &self,
         wanted: &Wanted,

@@ -1,4 +1,4 @@
-//! One client's stream of watches.
+//! One client's watch stream.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -22,22 +22,23 @@ use super::mailbox::Mailbox;
 use super::source::WatchMemoryPermit;
 use crate::store::Wanted;
 
-/// The id in answers that belong to no watch.
+/// The watch ID in responses that do not belong to a watch.
 const NO_WATCH: i64 = -1;
-/// A watch that allows it gets its events in answers of about so many bytes.
+/// The approximate fragment size for watches that allow fragmentation.
 const FRAGMENT_BYTES: usize = 1 << 20;
 
-/// Makes the header of an answer at a revision.
+/// Builds the response header for a revision.
 pub type MakeHeader = Box<dyn Fn(i64) -> ResponseHeader + Send + Sync>;
-/// Checks the client's right to what a new watch wants.
+/// Checks the client's permission to create a watch.
 pub type Permit = Box<dyn Fn(&Wanted) -> Result<(), Status> + Send + Sync>;
-/// Ends when the stream has to end, with the reason.
+/// Resolves to an error when the stream must terminate.
 pub type Ending = Pin<Box<dyn Future<Output = Status> + Send>>;
-/// The answers to one client.
+/// The stream of responses to one client.
 pub type Answers = Pin<Box<dyn tokio_stream::Stream<Item = Answer> + Send>>;
 type Answer = Result<WatchResponse, Status>;
 
-/// A stream of watches. It works only while its client waits for an answer: it keeps none for a client that doesn't read.
+/// A watch stream. It makes progress only when polled, so no responses accumulate for a client that
+/// is not reading.
 pub struct Stream {
     hub: Arc<Hub>,
     mailbox: Arc<Mailbox>,
@@ -49,38 +50,40 @@ pub struct Stream {
     ending: Ending,
     permit: Permit,
     requests: Streaming<WatchRequest>,
-    /// The client has sent its last request. It still listens to its watches: over HTTP, most clients send only one request.
+    /// Whether the client has closed its side of the stream. Its watches stay active, because most
+    /// HTTP clients send only one request.
     has_all_requests: bool,
-    /// The answers that are made: those to one request, or one page of events.
+    /// Responses ready to be sent: either those to one request, or one batch of events.
     answers: VecDeque<WatchResponse>,
-    /// The memory that the page takes until the client asks for more.
+    /// The memory permit for the current batch, held until the client polls for more.
     memory: WatchMemoryPermit,
 }
 
-/// The client has asked whether it has all events. Under constant writes there is no moment at which it has. So an answer is due
-/// once it has those up to the revision of its request, and tells up to which revision it has all.
+/// Pending progress requests. Under constant writes a client is never fully up to date, so a
+/// response is due once it has all events up to the revision of its request. The response reports
+/// the revision up to which it is complete.
 #[derive(Clone, Copy)]
 struct Asked {
-    /// The revision of the oldest request without an answer.
+    /// The revision of the oldest unanswered request.
     first: i64,
-    /// The revision of the newest one. Those in between need no answers of their own.
+    /// The revision of the latest request. Requests in between need no separate response.
     last: i64,
 }
 
 struct Watch {
     wanted: Wanted,
-    /// The first revision that the client wants.
+    /// The requested start revision.
     start: i64,
-    /// The first revision that the client has not heard of.
+    /// The first revision that has not been sent yet.
     next: i64,
     may_split: bool,
     wants_progress: bool,
-    /// Nothing was sent since the last progress.
+    /// Whether no events were sent since the last progress notification.
     is_idle: bool,
 }
 
 impl Stream {
-    /// Returns the answers to a client's requests.
+    /// Returns the stream of responses to a client's requests.
     pub fn answers(
         hub: Arc<Hub>,
         header: MakeHeader,
@@ -89,7 +92,7 @@ impl Stream {
         requests: Streaming<WatchRequest>,
     ) -> Answers {
         let mailbox = hub.open();
-        // Clients that came together don't all hear of their progress at one moment.
+        // Add jitter, so that clients that connected together are not all notified at once.
         let jitter = hub.progress_interval / 1000 * (mailbox.stream % 100) as u32;
         let interval = hub.progress_interval + jitter;
         let stream = Self {
@@ -115,7 +118,7 @@ impl Stream {
         }))
     }
 
-    /// Returns the next answer, or `None` if there will be no more.
+    /// Returns the next response, or `None` at the end of the stream.
     async fn next(&mut self) -> Option<Answer> {
         loop {
             if let Some(answer) = self.answers.pop_front() {
@@ -125,7 +128,8 @@ impl Stream {
                 return None;
             }
             self.memory = None;
-            // The answer may wait only for the hub. Nothing else on the stream does.
+            // A progress response may be waiting only for the hub to catch up, which no other
+            // branch would detect.
             let asked = self.asked.map_or(0, |asked| asked.first);
             let done = tokio::select! {
                 status = &mut self.ending => Err(status),
@@ -179,7 +183,7 @@ impl Stream {
         } else {
             None
         };
-        // The hub has the watch already. So it tells of each write after this revision.
+        // The watch is already registered, so the hub dispatches every write after this revision.
         let (revision, _) = self.hub.revisions();
         self.answers.push_back(WatchResponse {
             created: true,
@@ -202,7 +206,7 @@ impl Stream {
                 is_idle: true,
             };
             self.watches.insert(id, watch);
-            // An id is not used again while the stream is open.
+            // IDs are not reused while the stream is open.
             self.next_id += i64::from(request.watch_id == 0);
             if next <= revision {
                 self.mailbox.put(id, next);
@@ -217,7 +221,7 @@ impl Stream {
         self.next_id
     }
 
-    /// Returns an answer with nothing but its header.
+    /// Returns a response with only its header set.
     fn answer(&self, revision: i64) -> WatchResponse {
         WatchResponse {
             header: Some((self.header)(revision)),
@@ -243,10 +247,11 @@ impl Stream {
         watch.is_some()
     }
 
-    /// Reads the next events of a watch. Those before `revision` don't concern it.
+    /// Reads a watch's next events, starting no earlier than `revision`.
     ///
     /// # Errors
-    /// If they can't be read.
+    ///
+    /// Returns an error if the events cannot be read.
     async fn read(&mut self, id: i64, revision: i64) -> Result<(), Status> {
         let Some(watch) = self.watches.get_mut(&id) else {
             return Ok(());
@@ -280,7 +285,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Ends a watch whose next events are compacted.
+    /// Cancels a watch whose next events have been compacted.
     fn end_compacted(&mut self, id: i64) {
         self.end(id);
         let (_, compact_revision) = self.hub.revisions();
@@ -288,18 +293,19 @@ impl Stream {
             watch_id: id,
             canceled: true,
             compact_revision,
-            // As in etcd, this answer has no revision.
+            // As in etcd, this response has revision 0.
             ..self.answer(0)
         });
     }
 
-    /// Tells the client up to which revision it has all events of all its watches, once that answers its request. As in etcd, a
-    /// watch that begins in the future holds this up: its client would take the revision for one that the watch has passed.
+    /// Answers a pending progress request once all watches are complete up to its revision. As in
+    /// etcd, a watch that starts at a future revision delays the response, because the client would
+    /// assume that the watch has passed the reported revision.
     fn answer_progress(&mut self) {
         let Some(asked) = self.asked else {
             return;
         };
-        // In this order: what comes after `seen` may be in the mailbox already.
+        // Read `seen` first, because later revisions may already be in the mailbox.
         let seen = self.hub.seen();
         let first_due = self.mailbox.first().unwrap_or(i64::MAX);
         let complete = seen.min(first_due - 1);
@@ -316,7 +322,7 @@ impl Stream {
         }
     }
 
-    /// Tells each watch that asks for it, and has had no events for a while, that nothing has happened.
+    /// Sends a progress notification to each idle watch that requested them.
     fn report_idle(&mut self) {
         let seen = self.hub.seen();
         let mut watches = std::mem::take(&mut self.watches);
@@ -342,7 +348,7 @@ impl Drop for Stream {
     }
 }
 
-/// Returns a refusal as the official client writes one.
+/// Formats an error as the official Go client does.
 fn reason(status: &Status) -> String {
     let code = format!("{:?}", status.code());
     format!("rpc error: code = {code} desc = {}", status.message())
@@ -372,7 +378,7 @@ fn split(events: Vec<Event>) -> Vec<Vec<Event>> {
             bytes = 0;
         }
         bytes += length;
-        parts.last_mut().expect("there is one").push(event);
+        parts.last_mut().expect("list of parts should not be empty").push(event);
     }
     parts
 }

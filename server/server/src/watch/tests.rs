@@ -17,7 +17,7 @@ struct Copy {
 
 impl Copy {
     fn with_puts(count: usize) -> Self {
-        let store = Store::in_memory().expect("memory doesn't fail");
+        let store = Store::in_memory().expect("in-memory store should not fail");
         let mut copy = Self { store, index: 0 };
         for _ in 0..count {
             copy.apply(Kind::Put(PutRequest {
@@ -33,28 +33,29 @@ impl Copy {
         let position = Position::new(self.index, 1);
         let command = encode(command);
         let applied = self.store.execute(position, 0, &command);
-        applied.expect("it is right");
+        applied.expect("command should succeed");
         self.commit();
     }
 
     fn commit(&mut self) {
         let position = Position::new(self.index, 1);
         let committed = self.store.commit(position, &LibraryState::default());
-        committed.expect("memory doesn't fail");
+        committed.expect("in-memory store should not fail");
     }
 
-    /// Takes over what another replica has.
+    /// Installs a snapshot of another replica's store.
     fn restore(&mut self, other: &Self) {
         let mut bytes = Vec::new();
-        let snapshot = other.store.snapshot().expect("memory doesn't fail");
-        { snapshot }.write_to(&mut bytes).expect("memory has room");
-        self.store.restore(&mut &bytes[..]).expect("it is whole");
+        let snapshot = other.store.snapshot().expect("in-memory store should not fail");
+        { snapshot }.write_to(&mut bytes).expect("writing to a Vec should not fail");
+        self.store.restore(&mut &bytes[..]).expect("snapshot should be valid");
         self.index = other.index;
         self.commit();
     }
 }
 
-/// Reads on as a stream does. Returns the revisions of all events, or `None` once they are compacted.
+/// Reads pending events as a stream would. Returns their revisions, or `None` if they have been
+/// compacted.
 async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
     hub.reach(hub.revisions().0).await;
     let (mut revisions, mut next) = (Vec::new(), mailbox.take().await.1);
@@ -67,7 +68,8 @@ async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
     Some(revisions)
 }
 
-/// A replica that lags far behind gets a snapshot: its revision jumps, and its records are other ones.
+/// A replica that lags far behind receives a snapshot, which advances its revision and replaces its
+/// records.
 #[tokio::test]
 async fn a_watch_goes_on_in_a_store_that_a_snapshot_has_replaced() {
     let (mut here, mut ahead) = (Copy::with_puts(3), Copy::with_puts(50_000));
@@ -82,7 +84,7 @@ async fn a_watch_goes_on_in_a_store_that_a_snapshot_has_replaced() {
     let missed: Vec<i64> = (5..=50_001).collect();
     assert_eq!(read(&hub, &mailbox).await, Some(missed));
 
-    // The next snapshot lacks some of what the watch has to hear.
+    // The next snapshot has compacted some of the events that the watch needs.
     for revision in [50_002, 50_003] {
         ahead.apply(Kind::Put(PutRequest {
             key: "key".into(),
@@ -98,7 +100,7 @@ async fn a_watch_goes_on_in_a_store_that_a_snapshot_has_replaced() {
     assert_eq!(read(&hub, &mailbox).await, None);
 }
 
-/// What the keys were before counts, too: a small deletion can make a large answer.
+/// Previous values count too, so a small deletion can produce a large response.
 #[tokio::test]
 async fn a_large_answer_takes_memory_until_its_client_has_it() {
     let mut copy = Copy::with_puts(1);
@@ -122,13 +124,14 @@ async fn a_large_answer_takes_memory_until_its_client_has_it() {
             ..wanted.clone()
         };
         let read = hub.source.next(&wanted, 2).await.unwrap();
-        let (events, memory) = read.expect("nothing is compacted");
+        let (events, memory) = read.expect("events should not be compacted");
         assert_eq!((events.events.len(), events.upto), (1, 4));
         assert_eq!(memory.is_some(), is_large);
     }
 }
 
-/// A page of events may end where the file ends. The hub has told of later ones already, but hasn't noted yet that it has seen them.
+/// A batch may end at the last flushed revision while the hub has dispatched later revisions but
+/// not yet updated `seen`.
 #[tokio::test]
 async fn a_watch_reads_on_though_the_hub_is_not_done_with_what_it_tells() {
     let mut copy = Copy::with_puts(0);
@@ -141,10 +144,10 @@ async fn a_watch_reads_on_though_the_hub_is_not_done_with_what_it_tells() {
             ..PutRequest::default()
         }));
         if key == "c" {
-            copy.store.flush().expect("memory doesn't fail");
+            copy.store.flush().expect("in-memory store should not fail");
         }
     }
-    // This is what the hub tells.
+    // Simulate the hub's dispatch.
     for revision in 2..=6 {
         mailbox.put(0, revision);
     }
@@ -152,7 +155,7 @@ async fn a_watch_reads_on_though_the_hub_is_not_done_with_what_it_tells() {
     while mailbox.has(0) {
         let due = mailbox.take().await;
         let read = hub.read(&mailbox, due, &wanted, &mut next).await.unwrap();
-        let (events, ..) = read.expect("nothing is compacted");
+        let (events, ..) = read.expect("events should not be compacted");
         heard.extend(
             events
                 .into_iter()

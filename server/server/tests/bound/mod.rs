@@ -1,59 +1,59 @@
-//! Time limits for tests: a test that hangs fails and reports what it waited for.
+//! Timeouts for tests, so that a hung test fails with a useful message.
 
-#![allow(dead_code)] // each test uses its part
+#![allow(dead_code)] // not every test binary uses every helper
 
 use std::io::Read;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The time limit of a test. It is longer than any test takes on a busy machine.
+/// The timeout for a test, which is longer than any test takes on a busy host.
 pub const BOUND: Duration = Duration::from_secs(150);
 
-/// Runs a test's future. Panics if it takes longer than `BOUND`.
+/// Runs a test's future, and panics if it takes longer than `BOUND`.
 pub fn block_on<T>(story: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
+    let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
     let told = runtime.block_on(async { tokio::time::timeout(BOUND, story).await });
     // Waiting for the remaining tasks could hang as well.
     runtime.shutdown_background();
-    told.unwrap_or_else(|_| panic!("it hangs: the story is not over after {BOUND:?}"))
+    told.unwrap_or_else(|_| panic!("test timed out after {BOUND:?}"))
 }
 
-/// Runs a program to its end.
+/// Runs a command to completion and returns its output.
 pub fn output(command: &mut Command) -> Output {
     let child = command
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("the program starts");
+        .expect("process should start");
     ended(child, BOUND)
 }
 
-/// Waits until a program with piped output ends by itself, and returns its output.
+/// Waits for a process with piped output to exit, and returns its output.
 pub fn ended(mut child: Child, bound: Duration) -> Output {
     let stdout = collect(child.stdout.take());
     let stderr = collect(child.stderr.take());
     let begun = Instant::now();
     let status = loop {
-        if let Some(status) = child.try_wait().expect("it can be waited for") {
+        if let Some(status) = child.try_wait().expect("failed to poll the process") {
             break status;
         }
         if begun.elapsed() > bound {
             drop(child.kill());
             drop(child.wait());
-            let said = String::from_utf8_lossy(&stderr.join().expect("no panic")).into_owned();
-            panic!("it hangs: the program runs on after {bound:?}; it said: {said}");
+            let said = String::from_utf8_lossy(&stderr.join().expect("reader thread should not panic")).into_owned();
+            panic!("process is still running after {bound:?}; stderr: {said}");
         }
         std::thread::sleep(Duration::from_millis(10));
     };
     Output {
         status,
-        stdout: stdout.join().expect("no panic"),
-        stderr: stderr.join().expect("no panic"),
+        stdout: stdout.join().expect("reader thread should not panic"),
+        stderr: stderr.join().expect("reader thread should not panic"),
     }
 }
 
-/// Reads the output in a thread, so that the program never blocks on a full pipe.
+/// Drains a pipe on a separate thread, so that the process never blocks on it.
 fn collect(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8>> {
     std::thread::spawn(move || {
         let mut said = Vec::new();

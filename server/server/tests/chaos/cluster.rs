@@ -1,4 +1,5 @@
-//! Five servers and the network between them. A server can be replaced by a new one at the same place.
+//! Five servers and the network between them. Each server occupies a slot in which it can be
+//! replaced.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,16 +18,16 @@ use crate::network::Network;
 use crate::random::Random;
 
 pub const COUNT: usize = 5;
-/// The number of places with a small disk, which can be filled.
+/// The number of slots with a small disk that can be filled.
 const SMALL_DISKS: usize = 2;
-/// The longest time that an operation may take once all faults have ended.
+/// The timeout for an operation after all faults have been cleared.
 pub const MENDED_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Cluster {
     pub journal: Arc<Journal>,
-    /// The servers by place. A place keeps its client port when its server is replaced.
+    /// The servers by slot. A slot keeps its client port when its server is replaced.
     pub members: Vec<Member>,
     network: Network,
     folder: PathBuf,
@@ -35,7 +36,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts five servers. The one at place `witness`, if any, is a witness.
+    /// Starts five servers. The one in slot `witness`, if any, is a witness.
     pub async fn start(
         folder: &Path,
         journal: Arc<Journal>,
@@ -76,7 +77,7 @@ impl Cluster {
                 }
                 assert!(
                     begun.elapsed() < MENDED_TIMEOUT,
-                    "the cluster doesn't begin"
+                    "the cluster did not start"
                 );
                 tokio::time::sleep(POLL).await;
             };
@@ -92,13 +93,14 @@ impl Cluster {
         (0..COUNT).map(|place| self.client(place)).collect()
     }
 
-    /// Returns clients of all full replicas.
+    /// Returns clients for all members that are not witnesses.
     pub fn readers(&self) -> Vec<Client> {
         let places = (0..COUNT).filter(|place| !self.members[*place].is_witness);
         places.map(|place| self.client(place)).collect()
     }
 
-    /// Returns a client that can report on this server: its own client, or a full replica's for a witness.
+    /// Returns a client that can list members: that of `place`, or another member's if `place` is a
+    /// witness.
     fn speaker(&self, place: usize) -> Client {
         match self.members[place].is_witness {
             true => self.readers().swap_remove(0),
@@ -110,7 +112,7 @@ impl Cluster {
         &self.members[place].address.name
     }
 
-    /// Returns the place of the leader with the highest term that any server reports.
+    /// Returns the slot of the leader in the highest term that any server reports.
     pub async fn leader(&self) -> Option<usize> {
         let mut newest = None;
         for client in self.clients() {
@@ -142,7 +144,7 @@ impl Cluster {
         self.network.mend_after(time)
     }
 
-    /// Ends all faults and starts the servers that are down.
+    /// Clears all faults and restarts the servers that are down.
     pub fn mend(&mut self) -> Result<(), String> {
         self.mend_network();
         for member in &mut self.members {
@@ -158,7 +160,7 @@ impl Cluster {
         self.start_all()
     }
 
-    /// Starts the servers that are down. Fails if one of them ended without cause.
+    /// Restarts the servers that are down. Fails if one of them exited unexpectedly.
     pub fn start_all(&mut self) -> Result<(), String> {
         for place in 0..COUNT {
             self.look_at(place)?;
@@ -169,7 +171,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Fails if a server ended without cause.
+    /// Fails if a server exited unexpectedly.
     pub fn look(&mut self) -> Result<(), String> {
         (0..COUNT).try_for_each(|place| self.look_at(place))
     }
@@ -178,7 +180,7 @@ impl Cluster {
         match self.members[place].ended() {
             Some(Ok(status)) => {
                 let name = self.name(place);
-                self.journal.note(format!("{name} ended, {status}"));
+                self.journal.note(format!("{name} exited, {status}"));
                 Ok(())
             }
             Some(Err(reason)) => Err(reason),
@@ -186,7 +188,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until all servers follow one leader and each serves its clients.
+    /// Waits until every server serves requests.
     pub async fn all_serve(&mut self) -> Result<(), String> {
         let begun = Instant::now();
         for place in 0..COUNT {
@@ -198,7 +200,7 @@ impl Cluster {
                 if begun.elapsed() > MENDED_TIMEOUT {
                     let name = self.name(place);
                     return Err(format!(
-                        "{name} doesn't serve, though all is mended: {status}"
+                        "{name} is still unavailable after all faults were cleared: {status}"
                     ));
                 }
                 tokio::time::sleep(POLL).await;
@@ -215,7 +217,7 @@ impl Cluster {
         }
     }
 
-    /// Removes the server at this place, and adds a new one with a new name and an empty disk.
+    /// Replaces the server in slot `place` with one that has a new name and an empty disk.
     pub async fn replace(&mut self, place: usize, by_witness: bool) -> Result<(), String> {
         let old = self.members[place].id;
         self.members[place].let_end();
@@ -244,7 +246,7 @@ impl Cluster {
         });
         let id = listed
             .await?
-            .ok_or("a member that was added is not listed")?
+            .ok_or("the added member is not listed")?
             .id;
         let others = (0..COUNT).filter(|other| *other != place);
         let mut entries: Vec<String> = others.map(|other| self.members[other].address.entry()).collect();
@@ -261,7 +263,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the server at this place is a voter.
+    /// Waits until the server in slot `place` is a voter.
     pub async fn votes(&mut self, place: usize) -> Result<(), String> {
         let peer = self.members[place].address.peer();
         let begun = Instant::now();
@@ -273,13 +275,13 @@ impl Cluster {
             }
             if begun.elapsed() > MENDED_TIMEOUT {
                 let name = self.name(place);
-                return Err(format!("{name} joined, and doesn't vote: {listed:?}"));
+                return Err(format!("{name} joined but did not become a voter: {listed:?}"));
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
-    /// Sends a request to the servers at other places, one after the other, until one succeeds.
+    /// Sends a request to the servers in the other slots in turn until it succeeds.
     async fn asked<T, Answer>(
         &self,
         place: usize,
@@ -294,12 +296,12 @@ impl Cluster {
             match ask(self.client(*other)).await {
                 Ok(answer) => return Ok(answer),
                 Err(status) if begun.elapsed() > MENDED_TIMEOUT => {
-                    return Err(format!("the members can't be changed: {status}"));
+                    return Err(format!("membership change failed: {status}"));
                 }
                 Err(_) => tokio::time::sleep(POLL).await,
             }
         }
-        unreachable!("there are others, and they are asked for ever")
+        unreachable!("the cycle is not empty")
     }
 }
 
@@ -308,7 +310,7 @@ fn address(number: usize, client: u16, network: &mut Network) -> Address {
     Address {
         name: format!("s{number}"),
         client,
-        public: network.lead(private).expect("there is a proxy"),
+        public: network.lead(private).expect("proxy should start"),
         private,
     }
 }

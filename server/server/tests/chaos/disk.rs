@@ -1,4 +1,4 @@
-//! A small disk that can be filled, if the current user may mount one.
+//! A small disk that can be filled. Requires permission to mount file systems.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -7,34 +7,34 @@ use std::process::Command;
 
 use crate::common::skipped::skipped;
 
-/// The size leaves room for two log segments of maximum size and a store of some hundred megabytes.
+/// Large enough for two full log segments and a store of a few hundred megabytes.
 const OPTIONS: &str = "size=512m";
 
 pub struct Disk(PathBuf);
 
 impl Disk {
-    /// Mounts a file system in memory. Like a disk, it keeps its data when the server is killed.
+    /// Mounts a tmpfs, which keeps its data when the server is killed.
     pub fn at(path: &Path) -> Option<Self> {
         let mut mount = Command::new("mount");
         mount
             .args(["-t", "tmpfs", "-o", OPTIONS, "tmpfs"])
             .arg(path);
         if !mount.output().is_ok_and(|output| output.status.success()) {
-            skipped("no disk gets full, for this user may not mount one");
+            skipped("full-disk faults require permission to mount file systems");
             return None;
         }
         Some(Self(path.into()))
     }
 
-    /// Fills the disk to the last byte.
+    /// Fills the disk completely.
     pub fn fill(&self) {
-        let mut ballast = File::create(self.ballast()).expect("it has room for a name");
+        let mut ballast = File::create(self.ballast()).expect("ballast file should be created");
         for bytes in [64 << 10, 4 << 10, 1] {
             while ballast.write_all(&vec![1; bytes]).is_ok() {}
         }
     }
 
-    /// Frees the space that `fill` took.
+    /// Frees the space used by `fill`.
     pub fn empty(&self) {
         // The file is missing if the disk was not filled.
         drop(fs::remove_file(self.ballast()));

@@ -1,4 +1,4 @@
-//! The faults that can hit five servers. Each is one step, and `Cluster::mend` undoes it.
+//! The faults that can be injected into the cluster. `Cluster::mend` clears all of them.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use crate::random::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// SIGKILL of one or more servers.
+    /// Kills one or more servers with SIGKILL.
     Kill,
-    /// SIGKILL of a server several times while it starts.
+    /// Kills a server repeatedly during startup.
     KillAgain,
     KillLeader,
-    /// SIGSTOP of one or two servers.
+    /// Pauses one or two servers with SIGSTOP.
     Pause,
     PauseLeader,
     /// A network partition into two sides.
@@ -22,9 +22,9 @@ pub enum Fault {
     Isolate,
     /// One server, often the leader, can send but not receive, or receive but not send.
     OneWay,
-    /// Two halves that only one server can communicate with.
+    /// A partition into two halves, with one server connected to both.
     Bridge,
-    /// Some random links stop working.
+    /// Random links fail.
     Holes,
     Late,
     Lossy,
@@ -35,13 +35,13 @@ pub enum Fault {
     Narrow,
     /// The small disks are full.
     FullDisk,
-    /// Files can't grow, so a write to the log or the store fails.
+    /// Files cannot grow, so writes to the log or the store fail.
     FailingDisk,
-    /// Flushes of one server, often the leader, take up to a second.
+    /// Syncs on one server, often the leader, take up to a second.
     SlowDisk,
 }
 
-/// Faults that can stop a majority from working or communicating.
+/// Faults that can cause a loss of quorum.
 pub const HARD: &[Fault] = &[
     Fault::Kill,
     Fault::KillAgain,
@@ -58,7 +58,7 @@ pub const HARD: &[Fault] = &[
     Fault::SlowDisk,
 ];
 
-/// Faults that only slow the group down.
+/// Faults that only slow the cluster down.
 pub const SOFT: &[Fault] = &[
     Fault::Late,
     Fault::Lossy,
@@ -89,7 +89,7 @@ impl Fault {
                 close(cluster, few, many, passage);
                 close(cluster, many, few, passage);
                 format!(
-                    "{} don't hear {}: {passage:?}",
+                    "{} partitioned from {}: {passage:?}",
                     named(cluster, few),
                     named(cluster, many)
                 )
@@ -98,7 +98,7 @@ impl Fault {
                 let passage = closed(random);
                 close(cluster, &[prominent], &rest, passage);
                 close(cluster, &rest, &[prominent], passage);
-                format!("{} is cut off: {passage:?}", cluster.name(prominent))
+                format!("{} isolated: {passage:?}", cluster.name(prominent))
             }
             Self::OneWay => one_way(cluster, prominent, &rest, random),
             Self::Bridge => {
@@ -108,7 +108,7 @@ impl Fault {
                 close(cluster, right, left, passage);
                 let (left, right) = (named(cluster, left), named(cluster, right));
                 format!(
-                    "only {} hears both {left} and {right}: {passage:?}",
+                    "only {} reaches both {left} and {right}: {passage:?}",
                     cluster.name(one)
                 )
             }
@@ -118,7 +118,7 @@ impl Fault {
             Self::SlowDisk => {
                 let by = Duration::from_millis(random.between(5, 1_000));
                 cluster.members[prominent].slow_disk(by);
-                format!("{}'s flushes take {by:?} more", cluster.name(prominent))
+                format!("syncs on {} delayed by {by:?}", cluster.name(prominent))
             }
             Self::Late | Self::Lossy | Self::Breaking | Self::Noisy | Self::Narrow => {
                 self.worsen(cluster, &places, random)
@@ -132,7 +132,8 @@ impl Fault {
         let mut worse = Link::default();
         match self {
             Self::Late => {
-                // A round trip stays below the election timeout. Otherwise no leader could stay in power.
+                // Keep the round-trip time below the election timeout, so that a leader can remain
+                // stable.
                 let least = random.below(50);
                 worse.delay_ms = (least, least + random.below(100));
             }
@@ -141,14 +142,14 @@ impl Fault {
             Self::Noisy => worse.flipped_permille = random.between(1, 50),
             _ => worse.bytes_per_second = Some(random.between(16, 256) << 10),
         }
-        // The passage may have been set by another fault, so it is kept.
+        // Preserve the link state, which another fault may have set.
         cluster.change_links(from, &EVERYONE, |link| {
             *link = Link {
                 passage: link.passage,
                 ..worse
             };
         });
-        format!("what {} say is {self:?}: {worse:?}", named(cluster, from))
+        format!("links from {} degraded ({self:?}): {worse:?}", named(cluster, from))
     }
 }
 
@@ -180,7 +181,7 @@ async fn kill_again(cluster: &mut Cluster, place: usize, random: &mut Random) ->
         member.start();
         tokio::time::sleep(Duration::from_millis(random.below(150))).await;
     }
-    format!("{} killed {times} times as it started", cluster.name(place))
+    format!("{} killed {times} times during startup", cluster.name(place))
 }
 
 fn pause(cluster: &mut Cluster, places: &[usize]) -> String {
@@ -195,10 +196,10 @@ fn one_way(cluster: &Cluster, one: usize, rest: &[usize], random: &mut Random) -
     let name = cluster.name(one);
     if random.chance(500) {
         close(cluster, &[one], rest, Passage::Held);
-        format!("{name} is not heard, and hears")
+        format!("{name} can receive but not send")
     } else {
         close(cluster, rest, &[one], Passage::Held);
-        format!("{name} is heard, and hears nothing")
+        format!("{name} can send but not receive")
     }
 }
 
@@ -233,12 +234,12 @@ fn limit_files(cluster: &mut Cluster, place: usize, random: &mut Random) -> Stri
     let bytes = match random.chance(500) {
         // Either the store can't grow, or no new log segment can be created.
         true => member.largest_file(),
-        // Most writes of today go beyond this limit.
+        // Most writes exceed this limit.
         false => random.between(4, 64) << 10,
     };
     member.limit_files(bytes);
     format!(
-        "{} can't write files beyond {bytes} bytes",
+        "{} cannot write files beyond {bytes} bytes",
         cluster.name(place)
     )
 }

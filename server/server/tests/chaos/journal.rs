@@ -1,4 +1,4 @@
-//! The journal of all faults, and the common clock of a run.
+//! The log of injected faults, and the shared clock of a run.
 
 use std::fmt;
 use std::sync::Mutex;
@@ -23,14 +23,14 @@ impl Journal {
     }
 
     pub fn note(&self, line: impl Into<String>) {
-        let mut lines = self.lines.lock().expect("nobody panics with it");
+        let mut lines = self.lines.lock().expect("lock should not be poisoned");
         lines.push((self.elapsed(), line.into()));
     }
 }
 
 impl fmt::Display for Journal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lines = self.lines.lock().expect("nobody panics with it");
+        let lines = self.lines.lock().expect("lock should not be poisoned");
         for (at, line) in lines.iter() {
             writeln!(f, "{:>12.3} {line}", at.as_secs_f64() * 1e3)?;
         }

@@ -19,7 +19,7 @@ pub enum Passage {
     Open,
     /// Data is held back until the link opens again. It then arrives late but in order, as with TCP.
     Held,
-    /// Connections break, also new ones.
+    /// Existing and new connections are closed.
     Refused,
 }
 
@@ -27,18 +27,19 @@ pub enum Passage {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Link {
     pub passage: Passage,
-    /// The range of the delay of each piece.
+    /// The range of delays for each chunk.
     pub delay_ms: (u64, u64),
-    /// The share of pieces that are lost and retransmitted, in thousandths. Later pieces wait for them.
+    /// The fraction of chunks that are lost and retransmitted, in thousandths. Later chunks wait
+    /// for them.
     pub lost_permille: u64,
-    /// The share of pieces that break the connection, in thousandths.
+    /// The fraction of chunks that break the connection, in thousandths.
     pub broken_permille: u64,
-    /// The share of pieces in which a bit is flipped, in thousandths.
+    /// The fraction of chunks with a flipped bit, in thousandths.
     pub flipped_permille: u64,
     pub bytes_per_second: Option<u64>,
 }
 
-/// The links by the ids of their sender and receiver.
+/// The links, keyed by sender and receiver ID.
 #[derive(Clone, Debug, Default)]
 pub struct Links(BTreeMap<(u64, u64), Link>);
 
@@ -56,7 +57,7 @@ impl Links {
     }
 }
 
-/// A view of one direction between two servers that follows its changes.
+/// A live view of the link from one server to another.
 #[derive(Clone)]
 pub struct Way {
     from: u64,
@@ -82,7 +83,7 @@ impl Way {
     async fn becomes(&mut self, passage: Passage) {
         let (from, to) = (self.from, self.to);
         let is_so = |links: &Links| links.get(from, to).passage == passage;
-        // The wait can't fail, since the network outlives its connections.
+        // This cannot fail, because the network outlives its connections.
         drop(self.links.wait_for(is_so).await);
     }
 
@@ -95,7 +96,7 @@ impl Way {
 pub struct Flow {
     way: Way,
     random: Random,
-    /// The arrival time of the previous piece. Later pieces can't overtake it.
+    /// The arrival time of the previous chunk, which later chunks cannot overtake.
     last: Instant,
 }
 
@@ -105,7 +106,8 @@ impl Flow {
         Self { way, random, last }
     }
 
-    /// Applies the link's faults to a piece and returns its arrival time. Fails if the piece breaks the connection.
+    /// Applies the link's faults to a chunk and returns its arrival time. Fails if the chunk breaks
+    /// the connection.
     pub fn carry(&mut self, piece: &mut [u8]) -> io::Result<Instant> {
         let link = self.way.link();
         if self.random.chance(link.broken_permille) {

@@ -1,5 +1,7 @@
-//! Five real servers under faults and load. The answers to their clients must be linearizable, and no acknowledged
-//! write may be lost. Watches, locks and leases keep their promises. See `testing/README.md`.
+//! Runs five real servers under load while injecting faults.
+//!
+//! The client history must be linearizable, no acknowledged write may be lost, and the guarantees
+//! of watches, locks and leases must hold. See `testing/README.md`.
 
 mod clients;
 mod cluster;
@@ -35,7 +37,7 @@ use settings::Settings;
 use verdict::judge;
 use workload::Workload;
 
-/// The time limit for recovery and all checks after the last fault.
+/// The timeout for recovery and all checks after the last fault.
 const AFTERWARDS: Duration = Duration::from_secs(240);
 
 #[test]
@@ -44,18 +46,19 @@ fn five_servers_under_faults_lose_nothing_and_lie_to_nobody() {
     let folder = Folder::new();
     let journal = Arc::new(Journal::new());
     let run = run(&settings, &folder, &journal);
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
+    let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
     let bound = settings.time + AFTERWARDS;
     let ended = runtime.block_on(async { tokio::time::timeout(bound, run).await });
     runtime.shutdown_background();
-    let ended = ended.unwrap_or_else(|_| Err(format!("it hangs: it is not over after {bound:?}")));
+    let ended = ended.unwrap_or_else(|_| Err(format!("test timed out after {bound:?}")));
     match ended {
         Ok(seen) => println!("{journal}\nseed {}: {seen}", settings.seed),
         Err(reason) => {
             let (kept, command) = (folder.0.clone(), settings.command());
             std::mem::forget(folder);
             panic!(
-                "what was done:\n{journal}\n{reason}\n\nthe servers' logs: {}\nthe same faults again: {command}\n",
+                "injected faults:\n{journal}\n{reason}\n\nserver logs: {}\nto reproduce: \
+                 {command}\n",
                 kept.display()
             )
         }

@@ -10,9 +10,9 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use crate::disk::Disk;
 
-/// The longest time that an orderly stop may take.
+/// The timeout for a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Snapshots are frequent, so that a server that was down catches up by one.
+/// Take frequent snapshots, so that a restarted server has to catch up from one.
 const SNAPSHOT_COUNT: &str = "--snapshot-count=300";
 
 /// The name and the ports of a server.
@@ -20,9 +20,9 @@ const SNAPSHOT_COUNT: &str = "--snapshot-count=300";
 pub struct Address {
     pub name: String,
     pub client: u16,
-    /// The port for its peers, where the proxy listens.
+    /// The advertised peer port, on which the proxy listens.
     pub public: u16,
-    /// The port where the server itself listens for its peers.
+    /// The peer port on which the server itself listens.
     pub private: u16,
 }
 
@@ -46,18 +46,18 @@ pub struct Member {
     /// The small disk for its data, if one could be mounted.
     pub disk: Option<Disk>,
     child: Option<Child>,
-    /// The `strace` process that delays its flushes.
+    /// The `strace` process that delays the server's syncs.
     tracer: Option<Child>,
     args: Vec<String>,
     folder: PathBuf,
-    /// Whether a fault allows the server to end by itself.
+    /// Whether the server is expected to exit because of a fault.
     may_end: bool,
     is_paused: bool,
 }
 
 impl Member {
-    /// Describes a server without starting it. `cluster` and `state` are flags of `serve`, and `witness` is the name of
-    /// the only witness.
+    /// Configures a server without starting it. `cluster` and `state` are the values of the
+    /// `--initial-cluster` flags, and `witness` is the name of the witness.
     pub fn new(
         address: Address,
         folder: &Path,
@@ -67,7 +67,7 @@ impl Member {
     ) -> Self {
         let folder = folder.join(&address.name);
         let data = folder.join("data");
-        fs::create_dir_all(&data).expect("the temporary directory is writable");
+        fs::create_dir_all(&data).expect("temp dir should be writable");
         let mut args = vec![
             "serve".into(),
             format!("--name={}", address.name),
@@ -99,13 +99,13 @@ impl Member {
         }
     }
 
-    /// Mounts a small disk for the data directory, if the current user may. The directory must not exist yet.
+    /// Mounts a small disk on the data directory, if permitted.
     pub fn mount(&mut self) {
         self.disk = Disk::at(&self.folder.join("data"));
     }
 
     pub fn start(&mut self) {
-        assert!(self.child.is_none(), "{} runs", self.address.name);
+        assert!(self.child.is_none(), "{} is already running", self.address.name);
         let log = File::options().create(true).append(true).open(self.log());
         // The shell ignores SIGXFSZ, so a write beyond the file size limit is an error and does not kill the server.
         let mut command = Command::new("sh");
@@ -115,11 +115,11 @@ impl Member {
             .args(&self.args)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(log.expect("it can be made"))
-            // A paused server has its own process group, so the system resumes it when the test process ends. Then it
-            // ends too.
+            .stderr(log.expect("file should be created"))
+            // Use a separate process group, so that the kernel resumes a paused server when the
+            // test exits, and the server can then exit too.
             .process_group(0);
-        self.child = Some(command.spawn().expect("the program starts"));
+        self.child = Some(command.spawn().expect("process should start"));
         self.may_end = false;
     }
 
@@ -131,19 +131,19 @@ impl Member {
         self.is_paused
     }
 
-    /// SIGKILL.
+    /// Kills the server with SIGKILL.
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);
         self.is_paused = false;
         if let Some(mut child) = self.child.take() {
-            child.wait().expect("it can be waited for");
+            child.wait().expect("failed to wait for the process");
         }
     }
 
     /// Stops the server with SIGTERM. If that takes too long, kills it and fails.
     pub async fn stop(&mut self) -> Result<(), String> {
         if !self.runs() {
-            // The server has ended because its disk failed.
+            // The server already exited because its disk failed.
             return Ok(());
         }
         self.may_end = true;
@@ -170,18 +170,18 @@ impl Member {
         self.is_paused = false;
     }
 
-    /// Limits the size of its files to `bytes`, so that writes beyond fail.
+    /// Limits the server's file size to `bytes`, so that writes beyond it fail.
     pub fn limit_files(&mut self, bytes: u64) {
         self.may_end = true;
         self.set_limit(Some(bytes));
     }
 
-    /// Lifts the limit on file sizes. The server may have ended already without being noticed.
+    /// Removes the file size limit. The server may already have exited.
     pub fn lift_limit(&mut self) {
         self.set_limit(None);
     }
 
-    /// Delays each flush by this time, if the current user may trace processes.
+    /// Delays each sync by `by`, if tracing processes is permitted.
     pub fn slow_disk(&mut self, by: Duration) {
         let Some(child) = &self.child else {
             return;
@@ -202,12 +202,12 @@ impl Member {
         self.tracer = strace.spawn().ok();
     }
 
-    /// Ends the delay of flushes.
+    /// Stops delaying syncs.
     pub fn quick_disk(&mut self) {
         if let Some(mut tracer) = self.tracer.take() {
-            // `strace` detaches from the server, if that still runs.
+            // On SIGTERM, `strace` detaches from the server.
             let _ = kill_process(Pid::from_child(&tracer), Signal::TERM);
-            tracer.wait().expect("it can be waited for");
+            tracer.wait().expect("failed to wait for the process");
         }
     }
 
@@ -217,20 +217,21 @@ impl Member {
             maximum: None,
         };
         if let Some(child) = &self.child {
-            // This fails if the process has just ended.
+            // This fails if the process has just exited.
             let _ = prlimit(Some(Pid::from_child(child)), Resource::Fsize, limit);
         }
     }
 
-    /// Allows the server to end by itself until it is started again: its disk will fail, or it is being removed.
+    /// Allows the server to exit before its next start, because its disk will fail or it is being
+    /// removed.
     pub fn let_end(&mut self) {
         self.may_end = true;
     }
 
-    /// Returns the exit status if the server has ended since its start, or an error if it had no cause to end.
+    /// Returns the exit status if the server has exited, or an error if the exit was unexpected.
     pub fn ended(&mut self) -> Option<Result<ExitStatus, String>> {
         let child = self.child.as_mut()?;
-        let status = child.try_wait().expect("it can be waited for")?;
+        let status = child.try_wait().expect("failed to wait for the process")?;
         self.child = None;
         self.is_paused = false;
         // No fault may cause a panic, so the exit code must be 0 or 1.
@@ -239,14 +240,14 @@ impl Member {
         }
         let name = &self.address.name;
         Some(Err(format!(
-            "{name} ended by itself with {status}: {}",
+            "{name} exited unexpectedly with {status}: {}",
             self.last_words()
         )))
     }
 
     fn signal(&self, signal: Signal) {
         if let Some(child) = &self.child {
-            // An ended process keeps its id until it is waited for.
+            // An exited process keeps its ID until it is reaped.
             let _ = kill_process(Pid::from_child(child), signal);
         }
     }

@@ -1,4 +1,5 @@
-//! The source of the faults. Each round injects some faults at once and ends them before the next round.
+//! The fault scheduler. Each round injects one or more faults and clears them before the next
+//! round.
 
 use std::time::Duration;
 
@@ -8,18 +9,18 @@ use crate::random::Random;
 
 const HOLD_MS: (u64, u64) = (300, 5_000);
 const QUIET_MS: (u64, u64) = (200, 1_500);
-/// The longest time that the network may be bad during an operator's task.
+/// The maximum duration of network faults during a maintenance task.
 const BAD_WEATHER: Duration = Duration::from_secs(10);
-/// The number of rounds after which all faults end and every server must work.
+/// The number of rounds between checks that every server is available.
 const ROUNDS_TO_PEACE: u64 = 5;
 
-/// The tasks of operators, often carried out while the network is bad.
+/// Maintenance tasks, which often run while the network is degraded.
 #[derive(Clone, Copy)]
 enum Errand {
     MoveLeader,
-    /// Stops or kills the servers one after the other, and restarts each.
+    /// Stops or kills and then restarts each server in turn.
     RollingRestart,
-    /// Replaces one server by a new one.
+    /// Replaces one server with a new one.
     Replace,
 }
 
@@ -40,8 +41,8 @@ impl Nemesis {
         }
     }
 
-    /// Injects faults until `time` has passed. Fails if a server ends without cause, or if an operation does not finish
-    /// after all faults have ended.
+    /// Injects faults until `time` has passed. Fails if a server exits unexpectedly, or if an
+    /// operation times out after all faults were cleared.
     pub async fn rage(&mut self, time: Duration) -> Result<(), String> {
         while self.cluster.journal.elapsed() < time {
             self.rounds += 1;
@@ -54,15 +55,15 @@ impl Nemesis {
             self.cluster.look()?;
             if self.rounds.is_multiple_of(ROUNDS_TO_PEACE) {
                 self.cluster.all_serve().await?;
-                self.note("all serve");
+                self.note("all servers are available");
             }
         }
         Ok(())
     }
 
-    /// Ends all faults and waits until every server works again.
+    /// Clears all faults and waits until every server is available.
     pub async fn make_peace(&mut self) -> Result<(), String> {
-        self.note("the end");
+        self.note("fault injection finished");
         self.cluster.mend()?;
         self.cluster.all_serve().await
     }
@@ -95,7 +96,7 @@ impl Nemesis {
             self.begin(fault).await;
         }
         let better = self.cluster.mend_network_after(BAD_WEATHER);
-        // The tasks take turns, so that a short run includes all of them.
+        // Rotate through the tasks, so that even a short run covers all of them.
         self.errands += 1;
         let errand = [Errand::Replace, Errand::RollingRestart, Errand::MoveLeader];
         match errand[(self.errands % 3) as usize] {
@@ -118,8 +119,8 @@ impl Nemesis {
             let moved = self.cluster.client(leader).move_leader(id).await;
             let (from, to) = (self.cluster.name(leader), self.cluster.name(to));
             self.note(&match moved {
-                Ok(()) => format!("{from} handed over to {to}"),
-                Err(status) => format!("{from} didn't hand over to {to}: {}", status.message()),
+                Ok(()) => format!("{from} transferred leadership to {to}"),
+                Err(status) => format!("{from} failed to transfer leadership to {to}: {}", status.message()),
             });
         }
     }
@@ -134,7 +135,7 @@ impl Nemesis {
             let how = if orderly { "stopped" } else { "killed" };
             self.wait((0, 300)).await;
             self.cluster.members[place].start();
-            self.note(&format!("{} {how}, and started", self.cluster.name(place)));
+            self.note(&format!("{} {how} and restarted", self.cluster.name(place)));
             self.wait((0, 600)).await;
         }
         Ok(())
@@ -153,9 +154,9 @@ impl Nemesis {
         let part = if by_witness { " by a witness" } else { "" };
         self.note(&format!("{old} is being replaced{part}"));
         self.cluster.replace(place, by_witness).await?;
-        self.note(&format!("{} joins", self.cluster.name(place)));
+        self.note(&format!("{} is joining", self.cluster.name(place)));
         self.cluster.votes(place).await?;
-        self.note(&format!("{} votes", self.cluster.name(place)));
+        self.note(&format!("{} is a voter", self.cluster.name(place)));
         Ok(())
     }
 

@@ -1,5 +1,7 @@
-//! The network between the servers. A proxy in front of each peer port learns from the handshake which server connects.
-//! So it can treat each direction of each pair separately. It needs no special privileges.
+//! The simulated network between the servers.
+//!
+//! A proxy in front of each peer port identifies the connecting server from the handshake, so that
+//! it can control each direction of each link separately without special privileges.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,7 +18,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::link::{Flow, Link, Links, Way};
 use crate::random::Random;
 
-/// The most pieces in transit in one direction of a connection. A sender of more has to wait, as with TCP's window.
+/// The maximum number of chunks in flight in one direction, which provides backpressure like a TCP
+/// window.
 const PIECES_MAX: usize = 64;
 const PIECE_BYTES_MAX: usize = 16 << 10;
 
@@ -33,9 +36,9 @@ impl Network {
         }
     }
 
-    /// Forwards connections to port `private`. Returns the port where it takes them.
+    /// Starts a proxy for port `private` and returns the port on which it listens.
     pub fn lead(&mut self, private: u16) -> io::Result<u16> {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("there is a free port");
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port should be free");
         let public = listener.local_addr()?.port();
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
@@ -53,18 +56,18 @@ impl Network {
         Ok(public)
     }
 
-    /// Changes the link from one server to another, named by their ids.
+    /// Changes the link between the servers with the IDs `from` and `to`.
     pub fn change(&self, from: u64, to: u64, change: impl FnOnce(&mut Link)) {
         self.links
             .send_modify(|links| links.change(from, to, change));
     }
 
-    /// Ends all faults of the network.
+    /// Clears all network faults.
     pub fn mend(&self) {
         self.links.send_modify(Links::mend);
     }
 
-    /// Ends all faults of the network after `time`, unless the task is aborted.
+    /// Clears all network faults after `time`, unless the task is aborted.
     pub fn mend_after(&self, time: Duration) -> JoinHandle<()> {
         let links = Arc::clone(&self.links);
         tokio::spawn(async move {
@@ -126,7 +129,7 @@ async fn carry(
             piece = vec![0; PIECE_BYTES_MAX];
             let bytes = from.read(&mut piece).await?;
             if bytes == 0 {
-                // The pieces in transit still arrive.
+                // Chunks in flight are still delivered.
                 return Ok(());
             }
             piece.truncate(bytes);
@@ -165,7 +168,7 @@ impl Greeting {
             let id = bytes
                 .get(place..place + 8)
                 .ok_or(io::ErrorKind::InvalidData)?;
-            let id = <[u8; 8]>::try_from(id).expect("these are eight");
+            let id = <[u8; 8]>::try_from(id).expect("slice should have eight bytes");
             Ok::<u64, io::Error>(u64::from_le_bytes(id))
         };
         let (from, to) = (id(Self::FROM)?, id(Self::TO)?);

@@ -1,4 +1,4 @@
-//! Random numbers that a seed reproduces: SplitMix64.
+//! A seeded random number generator (SplitMix64).
 
 #[derive(Clone)]
 pub struct Random(u64);
@@ -26,7 +26,7 @@ impl Random {
         self.next() % bound
     }
 
-    /// Returns a number from `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low + 1)
     }

@@ -1,4 +1,4 @@
-//! The settings of a run: its duration and its faults.
+//! The duration and seed of a run.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,7 +8,7 @@ const SECONDS_DEFAULT: u64 = 60;
 
 pub struct Settings {
     pub seed: u64,
-    /// The duration of the faults. After that all faults end and the results are checked.
+    /// How long to inject faults before clearing them and checking the results.
     pub time: Duration,
 }
 
@@ -16,7 +16,7 @@ impl Settings {
     pub fn from_environment() -> Self {
         let clock = || {
             let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-            now.expect("it is after 1970").as_secs()
+            now.expect("clock should be after the Unix epoch").as_secs()
         };
         Self {
             seed: number(SEED).unwrap_or_else(clock),

@@ -1,5 +1,5 @@
-//! A test of the history checker with real servers: it must reject a stale local read of a partitioned server that is
-//! recorded as linearizable.
+//! Tests the history checker against real servers: it must reject a stale read from a partitioned
+//! server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,18 +19,18 @@ const KEY: &str = "register";
 
 #[test]
 fn a_stale_read_is_found() {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
+    let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
     let found =
         runtime.block_on(async { tokio::time::timeout(Duration::from_secs(120), story()).await });
     runtime.shutdown_background();
-    found.expect("it hangs");
+    found.expect("test timed out");
 }
 
 async fn story() {
     let folder = Folder::new();
     let journal = Arc::new(Journal::new());
     let cluster = Cluster::start(&folder.0, Arc::clone(&journal), Random::new(0), None).await;
-    let leader = cluster.leader().await.expect("it has begun");
+    let leader = cluster.leader().await.expect("cluster should have a leader");
     let (other, cut_off) = ((leader + 1) % COUNT, (leader + 2) % COUNT);
     let recorder = Recorder { cluster, journal };
     let mut history = vec![recorder.call(other, Call::Put { value: 1 }).await];
@@ -40,9 +40,9 @@ async fn story() {
     cluster.change_links(&rest, &[cut_off], |link| link.passage = Passage::Held);
     history.push(recorder.call(other, Call::Put { value: 2 }).await);
     history.push(recorder.call(other, Call::Get).await);
-    check(history.clone()).expect("nothing was wrong so far");
+    check(history.clone()).expect("history should be linearizable so far");
     history.push(recorder.get_local(cut_off).await);
-    let violation = check(history).expect_err("the last read is stale");
+    let violation = check(history).expect_err("stale read should be rejected");
     assert_eq!(violation.at, 4, "{violation}");
 }
 
@@ -52,7 +52,7 @@ struct Recorder {
 }
 
 impl Recorder {
-    /// Sends a call and waits for the answer.
+    /// Sends a request and waits for the response.
     async fn call(&self, place: usize, call: Call) -> Operation {
         let called = self.journal.elapsed();
         let answer = self.store(place).call(KEY, call, true).await;
@@ -65,7 +65,7 @@ impl Recorder {
     async fn get_local(&self, place: usize) -> Operation {
         let called = self.journal.elapsed();
         let found = self.store(place).get_local(KEY).await;
-        let found = found.expect("it needs nobody else");
+        let found = found.expect("local read should succeed without a quorum");
         self.operation(place, Call::Get, called, Some(found))
     }
 

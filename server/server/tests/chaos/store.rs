@@ -14,7 +14,7 @@ use little_raft_history::{Call, Held};
 use tonic::Status;
 use tonic::transport::Channel;
 
-/// A written value: a number, sometimes followed by a tail that is derived from it.
+/// A written value: a number, optionally followed by padding derived from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Value(pub u64);
 
@@ -38,14 +38,14 @@ impl Value {
             .ok()
             .and_then(|text| text.parse().ok());
         let value = number.map(Self).filter(|value| value.bytes() == bytes);
-        value.unwrap_or_else(|| panic!("a value that nobody wrote: {}", bytes.escape_ascii()))
+        value.unwrap_or_else(|| panic!("read a value that was never written: {}", bytes.escape_ascii()))
     }
 }
 
-/// The outcome of a call.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The call succeeded. Holds the previous content of the register, if the answer includes it.
+    /// The request succeeded. Contains the register's previous value, if the response includes it.
     Done(Option<Held>),
     NotDone,
     Unknown,
@@ -64,7 +64,7 @@ impl Store {
         }
     }
 
-    /// Sends a call. With `says_what_was`, a put returns the value that it replaced.
+    /// Sends a request. If `says_what_was` is set, a put returns the value that it replaced.
     pub async fn call(&mut self, key: &str, call: Call, says_what_was: bool) -> Answer {
         let answer = match call {
             Call::Get => self.get(key).await.map(Some),
@@ -115,7 +115,7 @@ impl Store {
             response: Some(response_op::Response::ResponseRange(found)),
         }) = answer.responses.first()
         else {
-            panic!("a transaction that reads answers otherwise: {answer:?}");
+            panic!("expected a range response: {answer:?}");
         };
         Ok(held(found.kvs.first()))
     }

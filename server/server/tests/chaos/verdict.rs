@@ -15,8 +15,8 @@ use crate::workload::{Told, nanoseconds};
 const READER: u64 = 0;
 const POLL: Duration = Duration::from_millis(100);
 
-/// Reads every register once more through every server, checks the history, and checks that no acknowledged key is
-/// lost.
+/// Reads every register one last time, checks the history, and verifies that no acknowledged key
+/// was lost.
 pub async fn judge(cluster: &Cluster, told: Told) -> Result<(), String> {
     let mut history = told.history;
     history.extend(last_reads(cluster, &history).await?);
@@ -56,21 +56,21 @@ async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation
             });
         }
         if begun.elapsed() > MENDED_TIMEOUT {
-            return Err(format!("{key} can't be read, though all is mended"));
+            return Err(format!("cannot read {key} after all faults were cleared"));
         }
     }
 }
 
 async fn all_kept(client: &Client, kept: &[(String, crate::store::Value)]) -> Result<(), String> {
     let found = client.get_all("kept/", None).await;
-    let (_, found) = found.map_err(|status| format!("what was kept can't be read: {status}"))?;
+    let (_, found) = found.map_err(|status| format!("cannot read the acknowledged keys: {status}"))?;
     let found: BTreeMap<_, _> = found.into_iter().map(|kv| (kv.key, kv.value)).collect();
     let lost = kept.iter().find(|(key, value)| {
         let key = key.as_bytes();
         found.get(key).is_none_or(|found| *found != value.bytes())
     });
     match lost {
-        Some((key, _)) => Err(format!("{key} was acknowledged, and is lost")),
+        Some((key, _)) => Err(format!("acknowledged key {key} was lost")),
         None => Ok(()),
     }
 }
@@ -84,7 +84,7 @@ async fn all_agree(clients: &[Client]) -> Result<(), String> {
             let mut all = Vec::new();
             for prefix in ["kept/", "register/"] {
                 let found = client.get_all_local(prefix).await;
-                all.extend(found.map_err(|status| format!("a server can't be read: {status}"))?);
+                all.extend(found.map_err(|status| format!("local read failed: {status}"))?);
             }
             let versions = all.into_iter().map(|kv| {
                 (
@@ -101,7 +101,7 @@ async fn all_agree(clients: &[Client]) -> Result<(), String> {
             return Ok(());
         }
         if begun.elapsed() > MENDED_TIMEOUT {
-            return Err("the servers' stores differ, though all is mended".into());
+            return Err("the stores still diverge after all faults were cleared".into());
         }
         tokio::time::sleep(POLL).await;
     }

@@ -1,4 +1,4 @@
-//! Clients that read and write all the time, and record the answers.
+//! Clients that read and write continuously and record the responses.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -17,13 +17,13 @@ const CLIENTS: u64 = 8;
 /// read.
 const REGISTERS: u64 = 4;
 const REGISTERS_TIME: Duration = Duration::from_secs(10);
-/// The range of timeouts after which a client gives up a call.
+/// The range of request timeouts.
 const PATIENCE_MS: (u64, u64) = (300, 3_000);
 const PAUSE_MS: (u64, u64) = (2, 20);
-/// The share of calls after which a client changes to another server, in thousandths.
+/// The fraction of requests after which a client switches servers, in thousandths.
 const WANDERS_PERMILLE: u64 = 100;
 
-/// The answers that all clients received.
+/// The results recorded by all clients.
 #[derive(Default)]
 pub struct Told {
     pub history: Vec<Operation>,
@@ -32,7 +32,7 @@ pub struct Told {
     pub counts: Counts,
 }
 
-/// The number of calls with each outcome.
+/// The number of requests with each outcome.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     pub answered: u64,
@@ -71,13 +71,13 @@ impl Workload {
         }
     }
 
-    /// Stops the clients and waits until every call has ended.
+    /// Stops the clients and waits for pending requests.
     pub async fn stop(self) -> Told {
         self.stops.store(true, Ordering::Relaxed);
         for client in self.clients {
-            client.await.expect("a client doesn't panic");
+            client.await.expect("client should not panic");
         }
-        let mut told = self.told.lock().expect("nobody panics with it");
+        let mut told = self.told.lock().expect("lock should not be poisoned");
         std::mem::take(&mut *told)
     }
 }
@@ -93,7 +93,7 @@ struct Caller {
     written: u64,
     servers: Vec<Client>,
     at: usize,
-    /// The last value that this client saw. It gives swaps a chance to succeed.
+    /// The last value that this client saw, used as the expected value so that swaps can succeed.
     last: Held,
     journal: Arc<Journal>,
     random: Random,
@@ -139,7 +139,7 @@ impl Caller {
         let answer = self.store().call(&key, put, false).await;
         self.count(answer);
         if let Answer::Done(_) = answer {
-            let mut told = self.told.lock().expect("nobody panics with it");
+            let mut told = self.told.lock().expect("lock should not be poisoned");
             told.kept.push((key, value));
         }
     }
@@ -155,14 +155,14 @@ impl Caller {
         let (ended, found) = match answer {
             Answer::Done(found) => (Some(ended), found),
             Answer::Unknown => (None, None),
-            // The server claims that the call had no effect. If a later read sees its value, the checker reports a
-            // violation.
+            // The server reported that the request had no effect. If a later read sees its value,
+            // the checker reports a violation.
             Answer::NotDone => return,
         };
         if let Some(found) = found {
             self.last = found;
         }
-        let mut told = self.told.lock().expect("nobody panics with it");
+        let mut told = self.told.lock().expect("lock should not be poisoned");
         told.history.push(Operation {
             client: self.number,
             key,
@@ -187,7 +187,7 @@ impl Caller {
     }
 
     fn count(&mut self, answer: Answer) {
-        let mut told = self.told.lock().expect("nobody panics with it");
+        let mut told = self.told.lock().expect("lock should not be poisoned");
         let count = match answer {
             Answer::Done(_) => &mut told.counts.answered,
             Answer::Unknown => &mut told.counts.unknown,
@@ -202,5 +202,5 @@ impl Caller {
 }
 
 pub fn nanoseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).expect("a run is shorter than 500 years")
+    u64::try_from(time.as_nanos()).expect("duration should fit in a u64")
 }

@@ -1,6 +1,6 @@
-//! Servers as real processes, shared by the tests in this folder.
+//! Helpers for running servers as child processes.
 
-#![allow(dead_code)] // each test uses its part
+#![allow(dead_code)] // not every test binary uses every helper
 
 #[path = "../../../../library/net/tests/authority/mod.rs"]
 pub mod authority;
@@ -21,12 +21,13 @@ use tonic::transport::Channel;
 
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Sets long election timeouts, so that a busy machine causes no election.
+/// Sets a long election timeout, so that a busy host does not cause elections.
 pub async fn calm(group: impl IntoIterator<Item = Client>) {
     let (heartbeat, election) = (Duration::from_millis(50), Duration::from_secs(10));
     let begun = Instant::now();
     for client in group {
-        // A server uses the new timing once it has answered. During an election it refuses, and is asked again.
+        // The server uses the new timing once it has responded. Retry if it rejects the request
+        // during an election.
         while let Err(status) = client.set_timing(heartbeat, election).await {
             assert!(begun.elapsed() < START_TIMEOUT, "{status}");
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -34,23 +35,23 @@ pub async fn calm(group: impl IntoIterator<Item = Client>) {
     }
 }
 
-/// Returns a page with its headers.
+/// Sends an HTTP GET request and returns the response, including its headers.
 pub fn http(address: &str, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("the server listens");
+    let mut stream = TcpStream::connect(address).expect("server should accept connections");
     stream
         .set_read_timeout(Some(START_TIMEOUT))
-        .expect("a timeout can be set");
+        .expect("timeout should be set");
     write!(
         stream,
         "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
     )
-    .expect("it is sent");
+    .expect("request should be sent");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it answers");
+    stream.read_to_string(&mut answer).expect("server should respond");
     answer
 }
 
-/// A folder that is deleted when this value is dropped.
+/// A temporary directory that is deleted on drop.
 pub struct Folder(pub PathBuf);
 
 impl Folder {
@@ -59,7 +60,7 @@ impl Folder {
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("little-raft-server-{}-{count}", std::process::id());
         let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path).expect("it is writable");
+        std::fs::create_dir_all(&path).expect("path should be writable");
         Self(path)
     }
 }
@@ -70,11 +71,13 @@ impl Drop for Folder {
     }
 }
 
-/// Returns a port that was free just now. It is below the range for outgoing connections, since one of these could take
-/// the port while its server is down. Each process starts its search at another port.
+/// Returns a port that is currently free. It is below the ephemeral range, so that an outgoing
+/// connection cannot take it while its server is down. Each process starts searching at a different
+/// port.
 ///
-/// The search only binds, and doesn't listen. A process that another test starts meanwhile has a copy of each socket for a moment.
-/// A copy that listens would accept the test's connections, and keep the port from the server.
+/// The probe binds without listening, because a process spawned concurrently by another test
+/// briefly inherits the socket. An inherited listener would accept the test's connections and keep
+/// the server from binding.
 pub fn free_port() -> u16 {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 10_000;
@@ -83,24 +86,24 @@ pub fn free_port() -> u16 {
     let mut ports = (0..COUNT).map(|_| {
         let search = SEARCHES.fetch_add(1, Ordering::Relaxed);
         let port = FIRST + begin.wrapping_add(search) % COUNT;
-        u16::try_from(port).expect("it is below 20,000")
+        u16::try_from(port).expect("port should be below 20,000")
     });
     let is_free = |port: &u16| {
-        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
-        socket.set_reuseaddr(true).expect("it has this option");
+        let socket = tokio::net::TcpSocket::new_v4().expect("socket should be created");
+        socket.set_reuseaddr(true).expect("SO_REUSEADDR should be supported");
         socket.bind(([127, 0, 0, 1], *port).into()).is_ok()
     };
-    ports.find(is_free).expect("loopback has free ports")
+    ports.find(is_free).expect("a loopback port should be free")
 }
 
-/// Returns a URL for a port. It has TLS if one of these flags is given.
+/// Returns a URL with a free port. It uses HTTPS if `flags` contains one of `of_tls`.
 fn url(flags: &[&str], of_tls: [&str; 2]) -> String {
     let is_tls = flags.iter().any(|flag| of_tls.contains(flag));
     let scheme = if is_tls { "https" } else { "http" };
     format!("{scheme}://127.0.0.1:{}", free_port())
 }
 
-/// A server that is killed when this value is dropped.
+/// A server process that is killed on drop.
 pub struct Server {
     pub child: Child,
     pub client_url: String,
@@ -114,7 +117,7 @@ impl Drop for Server {
         drop(self.child.kill());
         drop(self.child.wait());
         if std::thread::panicking() {
-            eprintln!("{} said:\n{}", self.client_url, self.said());
+            eprintln!("log of {}:\n{}", self.client_url, self.said());
         }
     }
 }
@@ -151,7 +154,7 @@ impl Server {
     }
 
     pub fn etcd_with(program: &Path, flags: &[&str]) -> Self {
-        // Only the answers matter here, so the server skips flushes and has short timeouts.
+        // Only the responses matter, so disable fsync and use short timeouts.
         let hurried = ["--heartbeat-interval=10", "--election-timeout=100"];
         let first = [&["--log-level=error", "--unsafe-no-fsync"], &hurried[..]];
         Self::start(program, &[&first.concat(), flags].concat())
@@ -199,7 +202,7 @@ impl Server {
         Self::group(&[flags; 3])
     }
 
-    /// Starts two full replicas, m0 and m1, and a witness, m2.
+    /// Starts two full members, m0 and m1, and a witness, m2.
     pub fn two_and_a_witness() -> Vec<Self> {
         let full = ["--initial-witnesses", "m2"];
         let witness = ["--initial-witnesses", "m2", "--witness"];
@@ -252,7 +255,7 @@ impl Server {
     /// Returns the value of one of its flags.
     pub fn flag(&self, flag: &str) -> String {
         let at = self.args.iter().position(|arg| arg == flag);
-        self.args[at.expect("it is given") + 1].clone()
+        self.args[at.expect("flag should be set") + 1].clone()
     }
 
     /// Sets a flag for the next start.
@@ -266,44 +269,44 @@ impl Server {
     /// Removes a flag for the next start.
     pub fn drop_flag(&mut self, flag: &str) {
         let at = self.args.iter().position(|arg| arg == flag);
-        let at = at.expect("it is given");
+        let at = at.expect("flag should be set");
         self.args.drain(at..at + 2);
     }
 
-    /// SIGKILL.
+    /// Kills the server with SIGKILL.
     pub fn kill(&mut self) {
-        self.child.kill().expect("it runs");
-        self.child.wait().expect("it can be waited for");
+        self.child.kill().expect("process should be running");
+        self.child.wait().expect("failed to wait for the process");
     }
 
-    /// SIGTERM. It stops in order.
+    /// Shuts the server down gracefully with SIGTERM.
     pub fn stop(&mut self) -> ExitStatus {
         let pid = Pid::from_child(&self.child);
-        kill_process(pid, Signal::TERM).expect("it runs");
-        self.child.wait().expect("it can be waited for")
+        kill_process(pid, Signal::TERM).expect("process should be running");
+        self.child.wait().expect("failed to wait for the process")
     }
 
-    /// Returns the exit status, if the server has ended.
+    /// Returns the exit status if the server has exited.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("it can be waited for")
+        self.child.try_wait().expect("failed to wait for the process")
     }
 
-    /// Returns the bytes of memory that it takes.
+    /// Returns the server's resident memory in bytes.
     #[cfg(target_os = "linux")]
     pub fn memory(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()));
-        let status = status.expect("it runs");
+        let status = status.expect("process should be running");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
-        kib.expect("it is listed").parse::<u64>().expect("a number") << 10
+        kib.expect("status should contain VmRSS").parse::<u64>().expect("value should be a number") << 10
     }
 
-    /// Returns all arguments of the program.
+    /// Returns the server's arguments.
     pub fn args(&self) -> Vec<String> {
         self.args.clone()
     }
 
-    /// Restarts the server after it ended.
+    /// Restarts the server after it has exited.
     pub fn restart(&mut self) {
         self.child = spawn(&self.program, &self.args, &self.folder);
     }
@@ -315,7 +318,7 @@ impl Server {
 
     /// Connects to the server as soon as it accepts connections.
     pub async fn channel(&self) -> Channel {
-        let endpoint = Channel::from_shared(self.client_url.clone()).expect("it is a URL");
+        let endpoint = Channel::from_shared(self.client_url.clone()).expect("URL should be valid");
         let start = Instant::now();
         loop {
             match endpoint.connect().await {
@@ -328,7 +331,7 @@ impl Server {
         }
     }
 
-    /// Where its clients reach it: a host and a port.
+    /// Returns the client address as `host:port`.
     pub fn address(&self) -> &str {
         self.client_url.trim_start_matches("http://")
     }
@@ -347,10 +350,10 @@ fn spawn(program: &Path, args: &[String], folder: &Folder) -> Child {
         .create(true)
         .append(true)
         .open(log(folder))
-        .expect("it can be made");
+        .expect("file should be created");
     let mut command = Command::new(program);
     command.args(args).stdout(Stdio::null()).stderr(log);
-    command.spawn().expect("the program starts")
+    command.spawn().expect("process should start")
 }
 
 fn log(folder: &Folder) -> PathBuf {

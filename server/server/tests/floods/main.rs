@@ -1,8 +1,8 @@
-//! One client floods a port of a member, in one way after the other. The reads and writes of another client of that member go on: none
-//! fails, and the median takes at most five times as long as before.
+//! Floods a member's ports with one attack after another. A well-behaved client of that member must
+//! see no failures, and its median latency may grow at most fivefold.
 //!
-//! `.ci/floods` runs it. The flood comes from a second process of this program, with the lowest priority: the machine that it would
-//! have of its own is missing here.
+//! `.ci/floods` runs this test. The flood comes from a second process at the lowest priority, to
+//! approximate an attacker on a separate host.
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -24,30 +24,32 @@ use ways::{Target, WAYS};
 
 const SLOWER_MAX: f64 = 5.0;
 const MEMORY_MAX: u64 = 2 << 30;
-/// Time in which the honest client is measured without a flood.
+/// The duration of the baseline measurement.
 const BEFORE: Duration = Duration::from_secs(2);
-/// Time between two rounds of the honest client. So it also measures the moments in which the server is slow.
+/// The delay between rounds of the well-behaved client, so that fast periods do not dominate the
+/// samples.
 const PAUSE: Duration = Duration::from_millis(2);
-/// Time after which a call has failed.
+/// The request timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The arguments are the seconds of each flood, and the ways. Without ways, all are tried.
+/// Takes the duration of each flood in seconds, followed by the attacks to run (all by default).
 #[tokio::main]
 async fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     if let [first, way, target] = &args[..]
         && first == "flood"
     {
-        let target = serde_json::from_str(target).expect("the parent wrote it");
+        let target = serde_json::from_str(target).expect("target should be valid JSON");
         tokio::spawn(ways::flood(way.clone(), target));
-        // The flood ends with its parent.
+        // Exit when the parent does.
         drop(std::io::read_to_string(std::io::stdin()));
         std::process::exit(1);
     }
     let seconds = args.first().map_or(Ok(30), |arg| arg.parse());
-    let time = Duration::from_secs(seconds.expect("the first argument is a number"));
+    let time = Duration::from_secs(seconds.expect("first argument should be a number"));
     let is_wanted = |way: &&str| args.len() < 2 || args.iter().any(|arg| arg == way);
-    println!("way: median of reads, of writes (before -> meanwhile); slowest call; most memory");
+    println!("attack: median read latency; median write latency (baseline -> flood); maximum \
+         latency; peak memory");
     let mut holds = true;
     for way in WAYS.into_iter().filter(is_wanted) {
         holds &= withstands(way, time).await;
@@ -55,8 +57,8 @@ async fn main() -> ExitCode {
     ExitCode::from(u8::from(!holds))
 }
 
-/// Returns whether the honest client goes on. A shared machine may become slower just when the flood begins, so a median that is too
-/// long is measured once more. A failed call is final.
+/// Returns `true` if the well-behaved client is unaffected. A slow median is measured a second
+/// time, because a shared host may slow down by coincidence. A failed request is not retried.
 async fn withstands(way: &str, time: Duration) -> bool {
     for _ in 0..2 {
         match is_fast_enough(way, time).await {
@@ -77,10 +79,10 @@ async fn is_fast_enough(way: &str, time: Duration) -> Result<bool, Status> {
     let before = measure(server, BEFORE).await?;
     let mut flood = start_flood(way, &target);
     let meanwhile = measure(server, time).await;
-    let ended = flood.try_wait().expect("it can be asked");
-    assert_eq!(ended, None, "the flood has ended early");
-    flood.kill().expect("it runs");
-    flood.wait().expect("it can be waited for");
+    let ended = flood.try_wait().expect("failed to poll the flood process");
+    assert_eq!(ended, None, "the flood exited early");
+    flood.kill().expect("process should be running");
+    flood.wait().expect("failed to wait for the process");
 
     let meanwhile = meanwhile?;
     assert!(
@@ -100,7 +102,7 @@ async fn is_fast_enough(way: &str, time: Duration) -> Result<bool, Status> {
     Ok(holds)
 }
 
-/// Starts three members with keys and users. The first one has all kinds of ports.
+/// Starts three members with keys and users. The first also serves the metrics and dashboard ports.
 async fn cluster() -> (Vec<Server>, Target) {
     let [metrics, page] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
     let mut servers = Server::three();
@@ -124,23 +126,24 @@ async fn cluster() -> (Vec<Server>, Target) {
 }
 
 fn start_flood(way: &str, target: &Target) -> Child {
-    let target = serde_json::to_string(target).expect("it has only texts");
+    let target = serde_json::to_string(target).expect("target should serialize to JSON");
     let mut command = Command::new("nice");
     command.args(["-n", "19"]);
-    command.arg(std::env::current_exe().expect("this program runs"));
+    command.arg(std::env::current_exe().expect("current executable should be known"));
     command.args(["flood", way, &target]).stdin(Stdio::piped());
-    command.spawn().expect("it starts")
+    command.spawn().expect("process should start")
 }
 
 struct Measured {
-    /// The medians of reads and of writes.
+    /// The median read and write latencies.
     medians: [Duration; 2],
     slowest: Duration,
-    /// The most bytes that the server has taken.
+    /// The server's peak memory usage in bytes.
     memory: u64,
 }
 
-/// Reads and writes for this time. At the end, a new client connects, logs in and does so, too.
+/// Reads and writes for `time`, then checks that a new client can connect, authenticate and do the
+/// same.
 async fn measure(server: &Server, time: Duration) -> Result<Measured, Status> {
     let (mut client, begun) = (Honest::connect(server).await?, Instant::now());
     let (mut rounds, mut memory) = (Vec::new(), 0);
@@ -150,7 +153,7 @@ async fn measure(server: &Server, time: Duration) -> Result<Measured, Status> {
         tokio::time::sleep(PAUSE).await;
     }
     rounds.push(Honest::connect(server).await?.round().await?);
-    let slowest = *rounds.iter().flatten().max().expect("there is one");
+    let slowest = *rounds.iter().flatten().max().expect("there should be at least one round");
     let medians = [0, 1].map(|kind| {
         rounds.sort_by_key(|round| round[kind]);
         rounds[rounds.len() / 2][kind]
@@ -179,7 +182,7 @@ impl Honest {
         Ok(client)
     }
 
-    /// Returns the times of a read of a few keys, and of a write.
+    /// Returns the latencies of a small range read and of a write.
     async fn round(&mut self) -> Result<[Duration; 2], Status> {
         let read = RangeRequest {
             key: "own/".into(),
@@ -200,6 +203,6 @@ impl Honest {
 async fn timed<T>(call: impl Future<Output = Result<T, Status>>) -> Result<(T, Duration), Status> {
     let begun = Instant::now();
     let answer = tokio::time::timeout(CALL_TIMEOUT, call).await;
-    let answer = answer.map_err(|_| Status::deadline_exceeded("no answer came"))?;
+    let answer = answer.map_err(|_| Status::deadline_exceeded("request timed out"))?;
     Ok((answer?, begun.elapsed()))
 }

@@ -1,4 +1,5 @@
-//! The ways in which one client floods a member. It ignores all errors, and begins anew.
+//! The attacks that a single client can mount on a member. Errors are ignored and the attack
+//! continues.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use tonic::transport::Channel;
 
 use crate::hostile::*;
 
-/// The names of all ways. Each one floods all ports on which it can do harm, at once.
+/// The names of all attacks. Each one targets all applicable ports at once.
 pub const WAYS: [&str; 9] = [
     "passwords",
     "unfinished",
@@ -29,9 +30,9 @@ pub const WAYS: [&str; 9] = [
     "small-messages",
 ];
 
-/// Time after which the client cancels a call.
+/// The time after which the attacker cancels a request.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// `reader:secret` and `root:wrong`, as browsers send them.
+/// `reader:secret` and `root:wrong`, encoded for HTTP basic authentication.
 const READER: &str = "cmVhZGVyOnNlY3JldA==";
 const WRONG: &str = "cm9vdDp3cm9uZw==";
 
@@ -46,7 +47,7 @@ pub struct Target {
     pub reader: String,
 }
 
-/// Floods for ever. If it fails, the process ends, so that the parent notices.
+/// Floods indefinitely. A panic exits the process, so that the parent notices.
 pub async fn flood(way: String, target: Target) {
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}");
@@ -54,7 +55,7 @@ pub async fn flood(way: String, target: Target) {
     }));
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
-    setrlimit(Resource::Nofile, files).expect("it is allowed");
+    setrlimit(Resource::Nofile, files).expect("raising the soft limit should be allowed");
     let Target { guest, reader, .. } = &target;
     let whole = |message: Bytes| move || stream::iter([message.clone()]);
     match &way[..] {
@@ -121,21 +122,21 @@ pub async fn flood(way: String, target: Target) {
         }
         _ => {}
     }
-    panic!("no way is named {way}");
+    panic!("unknown attack: {way}");
 }
 
 impl Target {
-    /// Keeps `count` calls under way on one connection.
+    /// Keeps `count` requests in flight on one connection.
     async fn calls<S>(&self, count: usize, path: &str, token: &str, parts: impl Fn() -> S)
     where
         S: stream::Stream<Item = Bytes> + Send + 'static,
     {
         let endpoint = Channel::from_shared(format!("http://{}", self.client));
-        let channel = endpoint.expect("it is a URL").connect_lazy();
+        let channel = endpoint.expect("URL should be valid").connect_lazy();
         let once = async || {
             let answer = call(channel.clone(), path, token, parts()).await;
             match (answer, path) {
-                // These answers stay unread.
+                // Leave these responses unread.
                 (Ok(_answer), KEEP_ALIVE) => std::future::pending().await,
                 (answer, _) => count_messages(answer?).await,
             }
@@ -149,7 +150,7 @@ impl Target {
     }
 }
 
-/// Asks for a page again and again, on `count` connections at once.
+/// Requests `path` repeatedly on `count` concurrent connections.
 async fn ask(address: &str, count: usize, path: &str, user: &str) {
     let request = format!("GET {path} HTTP/1.0\r\nAuthorization: Basic {user}\r\n\r\n");
     let once = async || {
@@ -165,7 +166,8 @@ async fn ask(address: &str, count: usize, path: &str, user: &str) {
     join_all((0..count).map(repeat)).await;
 }
 
-/// Opens one connection after the other, says that it speaks HTTP/2 or says nothing, and keeps the newest ones.
+/// Opens connections that send only the HTTP/2 preface or nothing, and keeps the most recent ones
+/// open.
 async fn stay_silent(address: &str) {
     const KEPT: usize = 4000;
     let mut open = VecDeque::new();
@@ -176,7 +178,7 @@ async fn stay_silent(address: &str) {
         }
         if open.len() > KEPT {
             open.pop_front();
-            // The system runs out of ports for new connections if they come faster.
+            // Throttle to avoid running out of ephemeral ports.
             sleep(Duration::from_millis(1)).await;
         }
     }

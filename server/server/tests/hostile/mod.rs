@@ -1,6 +1,6 @@
-//! Clients that send what no honest one does, and a cluster with users for them.
+//! Helpers for malicious clients, and the users that they need.
 
-#![allow(dead_code)] // each test uses its part
+#![allow(dead_code)] // not every test binary uses every helper
 
 use std::convert::Infallible;
 
@@ -27,12 +27,13 @@ pub const PUT: &str = "/etcdserverpb.KV/Put";
 pub const TXN: &str = "/etcdserverpb.KV/Txn";
 pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// The first bytes of an HTTP/2 connection, with settings that change nothing.
+/// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
 pub const HTTP_2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// The password of all users.
 pub const PASSWORD: &str = "secret";
 
-/// Adds the users root, `reader`, who may read the keys that begin with `k`, and `guest`, who may do nothing. Then rights count.
+/// Adds the users `root`, `reader` (who can read keys with the prefix `k`) and `guest` (who has no
+/// permissions), and enables authentication.
 pub async fn add_users(channel: &Channel) {
     let mut auth = AuthClient::new(channel.clone());
     for name in ["root", "reader", "guest"] {
@@ -41,12 +42,12 @@ pub async fn add_users(channel: &Channel) {
             password: PASSWORD.into(),
             ..AuthUserAddRequest::default()
         };
-        auth.user_add(user).await.expect("it is new");
+        auth.user_add(user).await.expect("user should be added");
         let role = AuthRoleAddRequest { name: name.into() };
-        auth.role_add(role).await.expect("it is new");
+        auth.role_add(role).await.expect("role should be added");
         let (user, role) = (name.into(), name.into());
         let granted = auth.user_grant_role(AuthUserGrantRoleRequest { user, role });
-        granted.await.expect("both exist");
+        granted.await.expect("role should be granted");
     }
     let perm = Some(Permission {
         perm_type: Type::Read.into(),
@@ -55,16 +56,16 @@ pub async fn add_users(channel: &Channel) {
     });
     let name = "reader".into();
     let granted = auth.role_grant_permission(AuthRoleGrantPermissionRequest { name, perm });
-    granted.await.expect("it exists");
+    granted.await.expect("permission should be granted");
     let enabled = auth.auth_enable(AuthEnableRequest {}).await;
-    enabled.expect("root exists");
+    enabled.expect("authentication should be enabled");
 }
 
 /// Returns a user's token.
 pub async fn log_in(channel: &Channel, name: &str) -> String {
     let login = login(name, PASSWORD);
     let answer = AuthClient::new(channel.clone()).authenticate(login).await;
-    answer.expect("the password is right").into_inner().token
+    answer.expect("authentication should succeed").into_inner().token
 }
 
 pub fn login(name: &str, password: &str) -> AuthenticateRequest {
@@ -74,7 +75,7 @@ pub fn login(name: &str, password: &str) -> AuthenticateRequest {
 
 pub fn with_token<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    let token = token.parse().expect("it is text");
+    let token = token.parse().expect("token should be valid metadata");
     request.metadata_mut().insert("token", token);
     request
 }
@@ -102,12 +103,12 @@ pub async fn fill(channel: &Channel, count: usize) {
     for first in (0..count).step_by(128) {
         let puts = txn((first..first + 128).map(put).collect());
         let put = KvClient::new(channel.clone()).txn(puts).await;
-        put.expect("there is room");
+        put.expect("write should succeed");
     }
 }
 
-/// Returns a transaction with `width` ranges, nested `depth` times with as many copies each time. Each range walks through all keys
-/// that begin with `k`, and returns none.
+/// Returns a transaction with `width` ranges, nested `depth` times with `width` copies at each
+/// level. Each range scans all keys with the prefix `k` and returns none.
 pub fn nested(width: usize, depth: usize) -> TxnRequest {
     let inner = match depth {
         0 => Op::RequestRange(RangeRequest {
@@ -121,7 +122,7 @@ pub fn nested(width: usize, depth: usize) -> TxnRequest {
     txn(vec![op(inner); width])
 }
 
-/// Returns a message as gRPC sends it.
+/// Encodes a message with gRPC framing.
 pub fn framed(message: &impl Message) -> Bytes {
     let length = (message.encoded_len() as u32).to_be_bytes();
     [&[0], &length[..], &message.encode_to_vec()]
@@ -138,12 +139,13 @@ pub fn unfinished() -> Bytes {
     whole.slice(..whole.len() - 1)
 }
 
-/// Returns these parts, and then neither more nor an end.
+/// Returns a stream that yields `part` and then never ends.
 pub fn never_ending(part: Bytes) -> impl Stream<Item = Bytes> {
     stream::iter([part]).chain(stream::pending())
 }
 
-/// Calls a method, and sends each of `parts` in frames of its own. An empty `token` stands for none. Returns the body of the answer.
+/// Sends a raw gRPC request with each of `parts` in separate frames, and returns the response body.
+/// An empty `token` means no token.
 pub async fn call(
     mut channel: Channel,
     path: &str,
@@ -158,7 +160,7 @@ pub async fn call(
     let lost = |error| Status::unavailable(format!("{error:?}"));
     let ready = std::future::poll_fn(|context| channel.poll_ready(context));
     ready.await.map_err(lost)?;
-    let answer = channel.call(request.expect("it is valid")).await;
+    let answer = channel.call(request.expect("request should be valid")).await;
     let answer = answer.map_err(lost)?;
     match Status::from_header_map(answer.headers()) {
         Some(refusal) => Err(refusal),
@@ -166,7 +168,7 @@ pub async fn call(
     }
 }
 
-/// Reads an answer to its end, and returns the number of its messages.
+/// Reads a response to the end and returns the number of messages.
 pub async fn count_messages(answer: Body) -> Result<usize, Status> {
     let (bytes, mut count) = (answer.collect().await?.to_bytes(), 0);
     let mut rest = &bytes[..];
@@ -177,7 +179,7 @@ pub async fn count_messages(answer: Body) -> Result<usize, Status> {
     Ok(count)
 }
 
-/// Returns the requests of a client that begins one watch and ends it as jetcd does.
+/// Returns the requests that create a watch and then cancel it, as jetcd does.
 pub fn watch_and_cancel() -> [Bytes; 2] {
     use watch_request::RequestUnion::{CancelRequest, CreateRequest};
 

@@ -1,6 +1,6 @@
-//! One replica with acknowledged writes, and ways to damage or restart it.
+//! A replica with acknowledged writes, and helpers to corrupt and restart it.
 
-#![allow(dead_code)] // each test uses its part
+#![allow(dead_code)] // not every test binary uses every helper
 
 use std::fs;
 use std::io::Write;
@@ -33,7 +33,7 @@ impl Ended {
     }
 }
 
-/// Runs the program until it ends by itself.
+/// Runs the binary until it exits.
 pub fn run(args: &[String]) -> Ended {
     let child = Command::new(PROGRAM)
         .args(args)
@@ -41,7 +41,7 @@ pub fn run(args: &[String]) -> Ended {
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("the program starts");
+        .expect("process should start");
     let output = ended(child, TIMEOUT);
     Ended {
         code: output.status.code(),
@@ -80,7 +80,7 @@ impl Kept {
         kept
     }
 
-    /// Writes a key until that is acknowledged. On a busy machine even a connection may time out.
+    /// Writes a key, retrying on connection errors, which can occur on a busy host.
     async fn put(&self, client: &Client, key: &str, value: &str) {
         let begun = Instant::now();
         loop {
@@ -105,7 +105,7 @@ impl Kept {
         self.data().join("raft/0000000000000001.log")
     }
 
-    /// Returns the command line with other values for some flags.
+    /// Returns the command line with some flags overridden.
     pub fn args_with(&self, changes: &[(&str, &str)]) -> Vec<String> {
         let mut args = self.0.args();
         for (flag, value) in changes {
@@ -124,10 +124,10 @@ impl Kept {
     pub fn flag(&self, flag: &str) -> String {
         let args = self.0.args();
         let at = args.iter().position(|arg| arg == flag);
-        args[at.expect("it is given") + 1].clone()
+        args[at.expect("flag should be set") + 1].clone()
     }
 
-    /// Restarts the replica with its first command line, and checks that all acknowledged writes are there.
+    /// Restarts the replica and checks that all acknowledged writes are present.
     pub fn is_intact(&mut self) {
         self.0.restart();
         self.answers();
@@ -137,7 +137,7 @@ impl Kept {
         block_on(async {
             self.0.channel().await;
             let found = self.client().get_all("kept/", None).await;
-            let (_, found) = found.expect("it answers");
+            let (_, found) = found.expect("server should respond");
             let found: Vec<(&[u8], &[u8])> = found
                 .iter()
                 .map(|kv| (&kv.key[..], &kv.value[..]))
@@ -152,7 +152,7 @@ impl Kept {
     }
 }
 
-/// A small disk, if the current user may mount one.
+/// A small tmpfs. Mounting it requires privileges.
 pub struct Disk {
     pub path: PathBuf,
     _folder: Option<Folder>,
@@ -168,13 +168,13 @@ impl Disk {
     }
 
     pub fn at(path: &Path, options: &str) -> Option<Self> {
-        fs::create_dir(path).expect("it can be made");
+        fs::create_dir(path).expect("directory should be created");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", options, "tmpfs"])
             .arg(path)
             .output();
         if !mounted.is_ok_and(|output| output.status.success()) {
-            skipped("this user may not mount a disk");
+            skipped("mounting file systems is not permitted");
             return None;
         }
         Some(Self {
@@ -183,21 +183,21 @@ impl Disk {
         })
     }
 
-    /// Fills the disk to the last byte.
+    /// Fills the disk completely.
     pub fn fill(&self) {
         let mut ballast = fs::File::options()
             .create(true)
             .append(true)
             .open(self.ballast())
-            .expect("it can be made");
+            .expect("file should be created");
         for bytes in [64 << 10, 4 << 10, 1] {
             while ballast.write_all(&vec![1; bytes]).is_ok() {}
         }
     }
 
-    /// Frees the space that `fill` took.
+    /// Frees the space used by `fill`.
     pub fn empty(&self) {
-        fs::remove_file(self.ballast()).expect("it is full");
+        fs::remove_file(self.ballast()).expect("ballast file should exist");
     }
 
     fn ballast(&self) -> PathBuf {

@@ -49,7 +49,7 @@ fn p60_a_leader_whose_disk_is_full_hands_over_and_comes_back() {
             })
             .await;
         println!(
-            "handed over after {:?} and {number} writes",
+            "leadership moved after {:?} and {number} writes",
             begun.elapsed()
         );
         three.more(&writer, 100).await;
@@ -77,7 +77,7 @@ fn p60_all_disks_full_refuse_writes_and_recover() {
         let channel = three.channel(0).await;
         let mut number = 0;
         let refused = three
-            .until("a write to be refused for want of space", async |_| {
+            .until("a write to be rejected for lack of space", async |_| {
                 number += 1;
                 let request = PutRequest {
                     key: format!("large/{number}").into(),
@@ -87,7 +87,7 @@ fn p60_all_disks_full_refuse_writes_and_recover() {
                 let put = KvClient::new(channel.clone()).put(request).await;
                 put.err()
                     .filter(|status| status.code() == Code::ResourceExhausted)
-                    // The log may notice first, and doesn't know what etcd says.
+                    // The log may fail first, with an error that is not etcd's.
                     .filter(|status| !status.message().contains("log"))
             })
             .await;
@@ -96,7 +96,7 @@ fn p60_all_disks_full_refuse_writes_and_recover() {
             "etcdserver: mvcc: database space exceeded"
         );
         three
-            .until("each to say so, whoever refused", async |three| {
+            .until("every member to report the alarm", async |three| {
                 for client in &three.clients[..COUNT] {
                     let status = client.status(Duration::from_secs(1)).await.ok()?;
                     let alarm = status.errors.iter().find(|error| error.contains("NOSPACE"));
@@ -107,12 +107,12 @@ fn p60_all_disks_full_refuse_writes_and_recover() {
             .await;
         let ledger = writer.stop().await;
         for client in &three.clients[..COUNT] {
-            let found = client.get_all_local("write/").await.expect("reads go on");
+            let found = client.get_all_local("write/").await.expect("reads should still succeed");
             assert!(found.len() > 50);
         }
         disks.iter().for_each(Disk::empty);
         three
-            .until("writes to go on", async |three| {
+            .until("writes to resume", async |three| {
                 let put = three.clients[0].put("after", "x", Duration::from_secs(10));
                 matches!(put.await, Outcome::Acknowledged { .. }).then_some(())
             })

@@ -45,7 +45,7 @@ fn twenty_times_kill_9_lose_nothing() {
                 }
             }
             for &victim in &victims {
-                three.replicas.start(victim).expect("the program starts");
+                three.replicas.start(victim).expect("process should start");
             }
         }
         three.more(&writer, 40).await;
@@ -53,7 +53,7 @@ fn twenty_times_kill_9_lose_nothing() {
         let ledger = writer.stop().await;
         three.prove(&ledger).await;
         failovers.sort_unstable();
-        println!("after the leader's death the next write took {failovers:?}");
+        println!("failover times: {failovers:?}");
     });
 }
 
@@ -67,21 +67,21 @@ fn p57_a_leader_paused_for_three_seconds_is_replaced_and_follows() {
         let at = Instant::now();
         three.replicas.pause(paused);
         let pause = three.acknowledged_since(&writer, at).await;
-        println!("after the leader's pause the next write took {pause:?}");
+        println!("failover time after the pause: {pause:?}");
         let key = write_elsewhere(&mut three, paused).await;
         // The pause itself is the fault. It lasts three seconds, even if the other replicas recover sooner.
         tokio::time::sleep_until((at + Duration::from_secs(3)).into()).await;
         three.replicas.resume(paused);
-        // The paused replica believed until now that it is the leader. It must not answer with its old state.
+        // The resumed replica still considers itself the leader, but must not serve stale data.
         let found = three
-            .until("the old leader's answer", async |three| {
+            .until("the old leader to respond", async |three| {
                 let answer = three.clients[paused].get(&key, Duration::from_secs(5));
                 answer.await.ok()
             })
             .await;
         assert!(
             found.is_some(),
-            "a stale read: {key} was acknowledged before"
+            "stale read: {key} was already acknowledged"
         );
         three.all_follow().await;
         three.more(&writer, 100).await;
@@ -90,8 +90,8 @@ fn p57_a_leader_paused_for_three_seconds_is_replaced_and_follows() {
     });
 }
 
-/// The entry is in the log of a partitioned leader and may still be committed. So the outcome is unknown, but the
-/// client gets an answer in time.
+/// The entry is in the isolated leader's log and may still be committed, so the outcome is unknown.
+/// The client must still get a timely response.
 #[test]
 fn a_write_that_a_lone_leader_cant_commit_ends_as_unknown() {
     block_on(async {
@@ -106,14 +106,14 @@ fn a_write_that_a_lone_leader_cant_commit_ends_as_unknown() {
             ..PutRequest::default()
         };
         let status = KvClient::new(channel).put(request).await;
-        let status = status.expect_err("nobody else is there");
+        let status = status.expect_err("write should fail without a quorum");
         assert_eq!(status.code(), Code::Unavailable, "{status}");
         assert_eq!(status.message(), "etcdserver: request timed out");
         for which in (0..COUNT).filter(|which| *which != leader) {
-            three.replicas.start(which).expect("the program starts");
+            three.replicas.start(which).expect("process should start");
         }
         three
-            .until("writes to go on", async |three| {
+            .until("writes to resume", async |three| {
                 let put = three.clients[leader].put("together", "x", Duration::from_secs(5));
                 matches!(put.await, Outcome::Acknowledged { .. }).then_some(())
             })
@@ -136,7 +136,7 @@ async fn write_elsewhere(three: &mut Three, paused: usize) -> String {
         .await
 }
 
-/// Writes wait during a leadership transfer.
+/// Writes are blocked during a leadership transfer, so it must not be retried.
 #[test]
 fn p10_a_transfer_to_a_dead_member_is_tried_once() {
     block_on(async {
@@ -147,7 +147,7 @@ fn p10_a_transfer_to_a_dead_member_is_tried_once() {
         three.replicas.kill(dead);
         let asked = Instant::now();
         let refused = three.clients[leader].move_leader(id).await;
-        let refused = refused.expect_err("it is dead");
+        let refused = refused.expect_err("transfer to a dead member should fail");
         assert!(refused.message().contains("took too long"), "{refused}");
         // The election timeout is 400 ms.
         assert!(asked.elapsed() < Duration::from_secs(4), "{refused}");

@@ -1,4 +1,5 @@
-//! Servers that have much to do, while members, disks and machines fail. Only some of these tests run at once.
+//! Tests of servers under load while members, disks and hosts fail. Only a few of them run
+//! concurrently.
 
 #[path = "../bound/mod.rs"]
 mod bound;

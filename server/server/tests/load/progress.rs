@@ -1,4 +1,4 @@
-//! A client asks for its progress while others write without a pause.
+//! Watch progress requests under a continuous write load.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -13,15 +13,15 @@ use crate::turns::block_on;
 use crate::watches::{Watches, revision, watch};
 
 const PREFIXES: usize = 200;
-/// Most operations that a transaction may have.
+/// The number of operations per transaction, which is within the server's limit.
 const OPS: usize = 100;
-/// Kubernetes asks so often, and gives up after three seconds.
+/// The interval at which Kubernetes requests progress. It gives up after three seconds.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// A busy machine needs longer than Kubernetes waits.
+/// Longer than the Kubernetes timeout, to allow for a busy host.
 const LONGEST: Duration = Duration::from_secs(15);
 const ANSWERS: usize = 20;
 
-/// Writes to each of these prefixes, again and again.
+/// Writes to each of `prefixes` in a loop.
 async fn write(server: &Server, prefixes: Vec<usize>) {
     let mut kv = server.kv().await;
     let put = |prefix: &usize| {
@@ -38,18 +38,18 @@ async fn write(server: &Server, prefixes: Vec<usize>) {
         ..TxnRequest::default()
     };
     loop {
-        kv.txn(txn.clone()).await.expect("it is written");
+        kv.txn(txn.clone()).await.expect("write should succeed");
     }
 }
 
-/// A request for progress without an answer.
+/// A pending progress request.
 struct Asked {
     begun: Instant,
-    /// The answer tells at least this revision.
+    /// The minimum revision that the response must report.
     newest: i64,
 }
 
-/// Asks for progress all the time. Returns the longest time until an answer.
+/// Requests progress periodically and returns the maximum response time.
 async fn listen(mut watches: Watches, client: Client) -> Duration {
     let (mut asked, mut told) = (VecDeque::<Asked>::new(), 0);
     let (mut answers, mut longest) = (0, Duration::ZERO);
@@ -59,7 +59,7 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
         let answer = tokio::select! {
             answer = watches.next() => answer,
             _ = ticks.tick() => {
-                let (newest, _) = client.get_all("none", None).await.expect("it runs");
+                let (newest, _) = client.get_all("none", None).await.expect("read should succeed");
                 watches.ask_for_progress().await;
                 let begun = Instant::now();
                 asked.push_back(Asked { begun, newest });
@@ -68,14 +68,14 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
         };
         let written = answer.events.iter().filter_map(|event| event.kv.as_ref());
         if let Some(first) = written.map(|kv| kv.mod_revision).min() {
-            assert!(first > told, "revision {first} comes after progress {told}");
+            assert!(first > told, "revision {first} arrived after progress {told}");
         } else {
             told = revision(&answer);
             answers += 1;
         }
         while let Some(request) = asked.front() {
             longest = longest.max(request.begun.elapsed());
-            assert!(longest < LONGEST, "no progress is told");
+            assert!(longest < LONGEST, "no progress notification arrived");
             if request.newest > told {
                 break;
             }
@@ -85,7 +85,7 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
     longest
 }
 
-/// There is no moment at which the client has all events of all its watches.
+/// The client is never caught up on all of its watches at the same time.
 #[test]
 fn progress_is_told_while_all_watches_of_a_stream_are_busy() {
     let server = Server::ours();
@@ -101,8 +101,8 @@ fn progress_is_told_while_all_watches_of_a_stream_are_busy() {
             _ = async { tokio::join!(
                 write(&server, prefixes[..OPS].to_vec()),
                 write(&server, prefixes[OPS..].to_vec()),
-            ) } => unreachable!("they write until the end"),
+            ) } => unreachable!("the writers never finish"),
         };
-        println!("the longest wait for progress took {longest:?}");
+        println!("maximum wait for progress: {longest:?}");
     });
 }

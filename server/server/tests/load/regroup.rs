@@ -1,4 +1,4 @@
-//! The membership changes under load: no acknowledged write is lost, and none is applied twice.
+//! Membership changes under load must not lose acknowledged writes or apply them twice.
 
 use std::time::{Duration, Instant};
 
@@ -25,14 +25,14 @@ fn a_group_of_five_is_rolled_to_five_new_replicas_under_load() {
         let mut members = vec![0, 1, 2];
         for new in 3..10 {
             let joins = three.newcomer(new, &members);
-            three.ask_for(joins, members[0]).await.expect("it joins");
+            three.ask_for(joins, members[0]).await.expect("replica should join");
             writer.use_or_not(new, true);
             members.push(new);
             if members.len() > 5 {
                 let old = members.remove(0);
                 writer.use_or_not(old, false);
                 let leaves = three.leaver(old).await;
-                three.ask_for(leaves, members[0]).await.expect("it leaves");
+                three.ask_for(leaves, members[0]).await.expect("replica should leave");
                 three.gone(old).await;
             }
             three.more(&writer, 40).await;
@@ -40,12 +40,12 @@ fn a_group_of_five_is_rolled_to_five_new_replicas_under_load() {
         assert_eq!(members, [5, 6, 7, 8, 9]);
         let ledger = writer.stop().await;
         three.prove_at(&ledger, &members).await;
-        let listed = three.clients[7].members().await.expect("it answers");
+        let listed = three.clients[7].members().await.expect("server should respond");
         assert_eq!(listed.len(), 5);
-        // They restart without help, although all initial members are gone.
+        // They restart on their own, although all initial members are gone.
         three.replicas.kill_all();
         for &which in &members {
-            three.replicas.start(which).expect("the program starts");
+            three.replicas.start(which).expect("process should start");
         }
         three.prove_at(&ledger, &members).await;
     });
@@ -74,7 +74,7 @@ fn twenty_times_kill_9_amid_changes_of_members_and_transfers_loses_nothing() {
             // The kill happens at a different moment of the step each time.
             tokio::time::sleep(lasts * times * (cycle as u32 % 5) / 4).await;
             match change.is_finished() {
-                // The step was over before the kill, so this one does not count. The next kills come sooner.
+                // The step finished before the kill, so do not count it, and kill sooner next time.
                 true => lasts /= 2,
                 false => kills += 1,
             }
@@ -83,7 +83,7 @@ fn twenty_times_kill_9_amid_changes_of_members_and_transfers_loses_nothing() {
                 1 => kill_one(&mut three, follower, &writer).await,
                 _ => kill_all(&mut three).await,
             }
-            change.await.expect("it is made all the same");
+            change.await.expect("change should complete despite the kill");
             if cycle % 4 == 2 {
                 three.gone(guest).await;
             }
@@ -98,7 +98,7 @@ async fn kill_one(three: &mut Three, victim: usize, writer: &Writer) {
     let killed = Instant::now();
     three.replicas.kill(victim);
     three.acknowledged_since(writer, killed).await;
-    three.replicas.start(victim).expect("the program starts");
+    three.replicas.start(victim).expect("process should start");
 }
 
 async fn kill_all(three: &mut Three) {
@@ -107,9 +107,9 @@ async fn kill_all(three: &mut Three) {
     three.replicas.kill_all();
     for which in running {
         if which >= COUNT {
-            // A joining replica ends if it finds no running member.
+            // A joining replica exits if it finds no running member.
             three.all_follow().await;
         }
-        three.replicas.start(which).expect("the program starts");
+        three.replicas.start(which).expect("process should start");
     }
 }

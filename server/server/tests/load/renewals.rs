@@ -1,4 +1,4 @@
-//! Clients that keep many leases alive, on a member that doesn't lead.
+//! Renewal of many leases through a follower.
 
 use little_raft_api::etcdserverpb::lease_client::LeaseClient;
 use little_raft_api::etcdserverpb::{
@@ -14,19 +14,20 @@ use crate::turns::block_on;
 const LEASES: i64 = 3000;
 const TTL: i64 = 3600;
 
-/// Keeps all leases alive once, on one stream.
+/// Renews every lease once, on a single stream.
 async fn keep_alive(lease: &mut LeaseClient<Channel>) {
     let requests = (1..=LEASES).map(|id| LeaseKeepAliveRequest { id });
     let alive = lease.lease_keep_alive(tokio_stream::iter(requests)).await;
-    let mut alive = alive.expect("it is answered").into_inner();
+    let mut alive = alive.expect("request should succeed").into_inner();
     for id in 1..=LEASES {
-        let answer = alive.message().await.expect("there is a leader");
-        let answer = answer.expect("each request has an answer");
+        let answer = alive.message().await.expect("renewal should succeed");
+        let answer = answer.expect("each request should get a response");
         assert_eq!((answer.id, answer.ttl), (id, TTL));
     }
 }
 
-/// Pitfall 76: each renewal was an entry that a majority flushed. So many leases on one client ended, and idle ones wrote for ever.
+/// Renewals must not be written to the log. Otherwise a client with many leases cannot renew them
+/// in time, and an idle cluster writes continuously.
 #[test]
 fn p76_leases_that_are_kept_alive_write_nothing() {
     block_on(async {
@@ -41,7 +42,7 @@ fn p76_leases_that_are_kept_alive_write_nothing() {
                 .spawn(async move { lease.lease_grant(LeaseGrantRequest { id, ttl: TTL }).await });
         }
         for granted in granting.join_all().await {
-            granted.expect("there is a leader");
+            granted.expect("grant should succeed");
         }
 
         let before = three.last_index(leader).await;
@@ -51,10 +52,10 @@ fn p76_leases_that_are_kept_alive_write_nothing() {
         let written = three.last_index(leader).await - before;
         assert!(written < 100, "{written} entries for {LEASES} leases");
 
-        // The next leader has heard of no renewal, and gives them their full time.
+        // The new leader has seen no renewals, so it resets the leases to their full TTL.
         three.replicas.kill(leader);
         three
-            .until("the next leader to answer", async |_| {
+            .until("the new leader to respond", async |_| {
                 let look = LeaseTimeToLiveRequest { id: 1, keys: false };
                 let time = lease.clone().lease_time_to_live(look).await.ok()?;
                 (time.into_inner().ttl > TTL - 60).then_some(())

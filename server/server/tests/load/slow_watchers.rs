@@ -1,4 +1,4 @@
-//! Thousands of watches that nobody reads: they take little memory, and delay neither writes nor other watches.
+//! Thousands of unread watches must use little memory and delay neither writes nor other watches.
 
 #![cfg(target_os = "linux")]
 
@@ -17,14 +17,14 @@ use crate::watches::{Watches, watch};
 const CONNECTIONS: usize = 20;
 const STREAMS: usize = 10_000;
 const VALUE_BYTES: usize = 10_000;
-/// The writes that each watch wants to hear of when it begins. For all of them together, these are 10 GB.
+/// The number of past writes that each watch requests. Across all watches, they amount to 10 GB.
 const MISSED: usize = 100;
-/// The writes that come later.
+/// The number of writes after the watches are created.
 const WRITES: usize = 50;
-/// A page and a half for each stream.
+/// One and a half batches of events per stream.
 const MEMORY_MAX: u64 = STREAMS as u64 * (48 << 10);
 
-/// Opens watches, and never reads what they are told.
+/// Opens watches and never reads their responses.
 async fn open_unread(server: &Server) -> Vec<Watches> {
     let mut opening = JoinSet::new();
     for _ in 0..CONNECTIONS {
@@ -34,7 +34,7 @@ async fn open_unread(server: &Server) -> Vec<Watches> {
             for _ in 0..STREAMS / CONNECTIONS {
                 let first = RequestUnion::CreateRequest(watch("key", "", 1));
                 let watches = Watches::open_with(channel.clone(), first, false).await;
-                opened.push(watches.expect("it is opened"));
+                opened.push(watches.expect("stream should open"));
             }
             opened
         });
@@ -48,7 +48,7 @@ async fn put(kv: &mut KvClient<Channel>, number: usize) {
         value: vec![number as u8; VALUE_BYTES].into(),
         ..PutRequest::default()
     };
-    kv.put(put).await.expect("it is put");
+    kv.put(put).await.expect("put should succeed");
 }
 
 #[test]
@@ -68,15 +68,15 @@ fn ten_thousand_unread_watches_take_little_memory_and_delay_nobody() {
         for number in 0..WRITES {
             let begun = Instant::now();
             put(&mut kv, number).await;
-            // This answer comes in time, or the test fails.
+            // This panics if the response does not arrive in time.
             let heard = read.next().await;
-            let event = heard.events[0].kv.as_ref().expect("it has a key");
+            let event = heard.events[0].kv.as_ref().expect("event should have a key");
             assert_eq!(event.value[0], number as u8);
             slowest = slowest.max(begun.elapsed());
         }
         let more = server.memory().saturating_sub(before);
-        println!("{} MiB more; {slowest:?} at most", more >> 20);
-        assert!(more < MEMORY_MAX, "{} MiB more", more >> 20);
+        println!("{} MiB of additional memory; maximum latency {slowest:?}", more >> 20);
+        assert!(more < MEMORY_MAX, "{} MiB of additional memory", more >> 20);
         drop(unread);
     });
 }

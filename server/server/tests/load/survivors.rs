@@ -1,4 +1,5 @@
-//! A dead leader costs the clients of the other members no call. The benchmark `survivors` has more faults, and times.
+//! Requests to the other members survive a leader failure. The `survivors` benchmark covers more
+//! faults and measures latency.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
@@ -32,11 +33,11 @@ fn clients_of_the_survivors_lose_no_call_and_each_put_is_applied_once() {
             let prefix = format!("{kill}/");
             let puts = write_while_killed(&mut three, leader, &prefix).await;
             let survivor = &three.clients[(leader + 1) % COUNT];
-            let (_, keys) = survivor.get_all(&prefix, None).await.expect("two answer");
+            let (_, keys) = survivor.get_all(&prefix, None).await.expect("read should succeed with two members");
             let versions: Vec<_> = keys.iter().map(|kv| (&kv.key[..], kv.version)).collect();
             let puts: Vec<_> = puts.iter().map(|(key, n)| (key.as_bytes(), *n)).collect();
             assert_eq!(versions, puts);
-            three.replicas.start(leader).expect("the program starts");
+            three.replicas.start(leader).expect("process should start");
         }
     });
 }
@@ -57,7 +58,7 @@ async fn write_while_killed(three: &mut Three, leader: usize, prefix: &str) -> V
     three.replicas.kill(leader);
     round.is_killed.store(true, Relaxed);
     let results: Result<Vec<_>, _> = clients.join_all().await.into_iter().collect();
-    let mut puts = results.expect("no call fails");
+    let mut puts = results.expect("no request should fail");
     puts.sort();
     puts
 }

@@ -1,4 +1,4 @@
-//! Turns for tests that keep a machine busy: all at once would hold each other up, and miss their time limits.
+//! Limits how many heavy tests run concurrently, so that they do not cause each other to time out.
 
 use tokio::sync::Semaphore;
 
@@ -7,10 +7,11 @@ use crate::bound;
 /// The number of tests that run at once.
 static PLACES: Semaphore = Semaphore::const_new(3);
 
-/// Runs a test's future when it is its turn. Its time limit counts from then on.
+/// Waits for a permit and then runs a test's future. The timeout starts once the permit is
+/// acquired.
 pub fn block_on<T>(story: impl Future<Output = T>) -> T {
     let waiting = tokio::runtime::Builder::new_current_thread().build();
-    let waiting = waiting.expect("a runtime starts");
+    let waiting = waiting.expect("runtime should start");
     let _place = waiting.block_on(PLACES.acquire());
     bound::block_on(story)
 }

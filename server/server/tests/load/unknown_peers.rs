@@ -1,4 +1,4 @@
-//! Unwanted network traffic: it neither disturbs three replicas under load nor causes an election.
+//! Unwanted network traffic must neither disturb a cluster under load nor cause an election.
 
 use std::fs;
 use std::io::Write;
@@ -44,13 +44,13 @@ async fn unhurried() -> Three {
 
 async fn term(three: &Three) -> u64 {
     let status = three.clients[0].status(TIMEOUT).await;
-    status.expect("it answers").raft_term
+    status.expect("server should respond").raft_term
 }
 
 async fn ends_well(three: &mut Three, writer: Writer) {
     three.more(&writer, 50).await;
     let ledger: Ledger = writer.stop().await;
-    assert_eq!(ledger.unknown(), 0, "every write was answered");
+    assert_eq!(ledger.unknown(), 0, "every write should get a response");
     three.prove(&ledger).await;
 }
 
@@ -68,7 +68,7 @@ fn garbage_on_both_ports_changes_nothing() {
                 three.replicas.client_address(which),
             ] {
                 for bytes in garbage() {
-                    let mut stream = TcpStream::connect(&address).expect("it listens");
+                    let mut stream = TcpStream::connect(&address).expect("server should accept connections");
                     // The replica may close the connection at any byte.
                     drop(stream.write_all(&bytes));
                     open.push(stream);
@@ -76,12 +76,12 @@ fn garbage_on_both_ports_changes_nothing() {
             }
         }
         three.more(&writer, 50).await;
-        // Slow senders send single bytes, and take longer in all than a handshake may.
+        // Simulate slow senders, which send single bytes and exceed the handshake timeout.
         for stream in &mut open {
             drop(stream.write_all(b"x"));
         }
         three.more(&writer, 50).await;
-        assert_eq!(term(&three).await, before, "somebody held an election");
+        assert_eq!(term(&three).await, before, "an election took place");
         for which in 0..COUNT {
             for text in ["not a Little Raft greeting", "not completed in time"] {
                 three
@@ -124,31 +124,31 @@ fn a_replica_of_another_cluster_is_turned_away_by_name() {
             .arg(format!("--initial-advertise-peer-urls={own}"))
             .arg(format!("--initial-cluster={}", initial_members.join(",")))
             .stdin(Stdio::piped())
-            .stderr(fs::File::create(folder.0.join("log")).expect("it can be made"))
+            .stderr(fs::File::create(folder.0.join("log")).expect("file should be created"))
             .spawn()
-            .expect("the program starts");
+            .expect("process should start");
         let text = "belongs to cluster ";
         three
-            .until("a word about the other cluster", async |three| {
+            .until("a log message about the other cluster", async |three| {
                 let said = fs::read_to_string(three.replicas.log(0)).ok()?;
                 said.contains(text).then_some(())
             })
             .await;
         three
-            .until("the unknown peer to learn why", async |_| {
+            .until("the rejected peer to log the reason", async |_| {
                 let said = fs::read_to_string(folder.0.join("log")).ok()?;
                 said.contains("cluster").then_some(())
             })
             .await;
         three.more(&writer, 50).await;
-        assert_eq!(term(&three).await, before, "somebody held an election");
-        unknown.kill().expect("it runs");
-        unknown.wait().expect("it can be waited for");
+        assert_eq!(term(&three).await, before, "an election took place");
+        unknown.kill().expect("process should be running");
+        unknown.wait().expect("failed to wait for the process");
         ends_well(&mut three, writer).await;
     });
 }
 
-/// At most 65,536 proposals and 64 MiB may wait for a leader.
+/// The proposal queue is limited to 65,536 proposals and 64 MiB.
 #[test]
 fn more_waiting_than_the_bound_is_refused_and_the_rest_waits() {
     block_on(async {
@@ -159,7 +159,7 @@ fn more_waiting_than_the_bound_is_refused_and_the_rest_waits() {
             three.replicas.kill(which);
         }
         three
-            .until("the last one to lose its leader", async |three| {
+            .until("the remaining replica to lose its leader", async |three| {
                 let status = three.clients[alone].status(TIMEOUT).await.ok()?;
                 (status.leader == 0).then_some(())
             })
@@ -182,18 +182,18 @@ fn more_waiting_than_the_bound_is_refused_and_the_rest_waits() {
         let first = puts
             .join_next()
             .await
-            .expect("there are some")
-            .expect("no panic");
-        let refused = first.1.expect_err("nobody leads");
+            .expect("puts should be pending")
+            .expect("task should not panic");
+        let refused = first.1.expect_err("put should be rejected without a leader");
         assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
         assert_eq!(refused.message(), "etcdserver: too many requests");
         for which in (0..COUNT).filter(|which| *which != alone) {
-            three.replicas.start(which).expect("the program starts");
+            three.replicas.start(which).expect("process should start");
         }
-        // All writes end, also if the first leader has them in its log and is then replaced.
+        // Every write completes, even if the first leader appends it and is then replaced.
         let (mut done, mut refused, begun) = (Vec::new(), vec![first.0], Instant::now());
         while let Some(put) = puts.join_next().await {
-            let (key, answer) = put.expect("no panic");
+            let (key, answer) = put.expect("task should not panic");
             match answer {
                 Ok(_) => done.push(key),
                 Err(status) if is_definite(&status) => refused.push(key),
@@ -201,12 +201,12 @@ fn more_waiting_than_the_bound_is_refused_and_the_rest_waits() {
             }
         }
         println!(
-            "{} done, {} refused, in {:?}",
+            "{} applied, {} rejected, in {:?}",
             done.len(),
             refused.len(),
             begun.elapsed()
         );
-        assert!(!done.is_empty(), "what waited is done once somebody leads");
+        assert!(!done.is_empty(), "queued writes should be applied once there is a leader");
         for which in 0..COUNT {
             for key in &done {
                 let found = found(&mut three, which, key).await;
@@ -214,7 +214,7 @@ fn more_waiting_than_the_bound_is_refused_and_the_rest_waits() {
             }
             for key in &refused {
                 let found = found(&mut three, which, key).await;
-                assert!(found.is_none(), "{key} was refused, and is there");
+                assert!(found.is_none(), "{key} was rejected but exists");
             }
         }
     });

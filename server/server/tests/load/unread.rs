@@ -1,4 +1,4 @@
-//! Clients that ask for much leave the reads of others alone, and take memory only for a while.
+//! Clients with large responses must not block other reads, and must hold memory only temporarily.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tonic_prost::ProstCodec;
 use crate::common::Server;
 use crate::turns::block_on;
 
-/// All answers together would take 1.3 GiB, and there is room for 1 GiB.
+/// The responses total 1.3 GiB, which exceeds the 1 GiB limit.
 const CLIENTS: usize = 45;
 const MEGABYTES: usize = 30;
 
@@ -28,20 +28,20 @@ fn all() -> RangeRequest {
     }
 }
 
-/// Returns a client that forbids the server to send any message.
+/// Returns a client with a flow-control window of zero, so that the server cannot send messages.
 async fn deaf(server: &Server) -> Grpc<Channel> {
-    let endpoint = Channel::from_shared(server.client_url.clone()).expect("it is a URL");
+    let endpoint = Channel::from_shared(server.client_url.clone()).expect("URL should be valid");
     let endpoint = endpoint.initial_stream_window_size(0);
-    Grpc::new(endpoint.connect().await.expect("it listens"))
+    Grpc::new(endpoint.connect().await.expect("server should accept connections"))
 }
 
 async fn ask(mut client: Grpc<Channel>, request: RangeRequest) -> Streaming<RangeResponse> {
-    client.ready().await.expect("it is connected");
+    client.ready().await.expect("channel should be ready");
     let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
     let codec = ProstCodec::<RangeRequest, RangeResponse>::default();
-    // As a stream, the answer is there once its headers are.
+    // A streaming call returns as soon as the response headers arrive.
     let answer = client.server_streaming(Request::new(request), path, codec);
-    answer.await.expect("it is answered").into_inner()
+    answer.await.expect("request should succeed").into_inner()
 }
 
 #[test]
@@ -55,18 +55,19 @@ fn dozens_of_clients_that_read_nothing_leave_the_reads_of_others_alone() {
                 value: vec![b'x'; 1 << 20].into(),
                 ..PutRequest::default()
             };
-            kv.put(put).await.expect("there is room");
+            kv.put(put).await.expect("write should succeed");
         }
         let mut unread = Vec::new();
         for _ in 0..CLIENTS {
             unread.push(ask(deaf(&server).await, all()).await);
         }
-        let read = kv.range(all()).await.expect("it is read meanwhile");
+        let read = kv.range(all()).await.expect("read should not be blocked");
         assert_eq!(read.into_inner().kvs.len(), MEGABYTES);
     });
 }
 
-/// 1 GiB of answers may wait on all connections. For one more, another one must have been unread for ten seconds.
+/// At most 1 GiB of responses may be pending across all connections. A further response must wait
+/// until another has been unread for ten seconds.
 #[test]
 fn large_answers_for_single_keys_share_the_bound_of_all_connections() {
     let server = Server::ours();
@@ -76,7 +77,7 @@ fn large_answers_for_single_keys_share_the_bound_of_all_connections() {
             value: vec![b'x'; 1 << 20].into(),
             ..PutRequest::default()
         };
-        server.kv().await.put(put).await.expect("there is room");
+        server.kv().await.put(put).await.expect("write should succeed");
         let key = RangeRequest {
             key: "key".into(),
             ..RangeRequest::default()
@@ -88,7 +89,7 @@ fn large_answers_for_single_keys_share_the_bound_of_all_connections() {
                 unread.push(ask(client.clone(), key.clone()).await);
             }
         }
-        assert!(begun.elapsed().as_secs() >= 10, "nobody had to wait");
+        assert!(begun.elapsed().as_secs() >= 10, "no request was delayed");
     });
 }
 
@@ -111,13 +112,13 @@ fn memory_goes_back_after_a_peak() {
                 success: puts.collect(),
                 ..TxnRequest::default()
             };
-            kv.txn(txn).await.expect("there is room");
+            kv.txn(txn).await.expect("write should succeed");
         }
         let before = server.memory();
         let mut reads = JoinSet::new();
         for _ in 0..40 {
             let mut kv = server.kv().await;
-            reads.spawn(async move { kv.range(all()).await.expect("it is read") });
+            reads.spawn(async move { kv.range(all()).await.expect("read should succeed") });
         }
         let mut peak = 0;
         while reads.join_next().await.is_some() {

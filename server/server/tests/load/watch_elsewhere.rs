@@ -1,4 +1,5 @@
-//! Watches that go on at other members: no event is lost, repeated or out of order, whoever is killed.
+//! Watches that resume on other members must not lose, repeat or reorder events, whichever member
+//! is killed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +23,9 @@ const PREFIX: &str = "key/";
 const END: &str = "key0";
 /// The key that is written last.
 const LAST: &str = "key/last";
-/// The keys that each transaction puts.
+/// The number of keys in each transaction.
 const TOGETHER: usize = 3;
-/// The answers after which a watcher leaves a member that works.
+/// The number of responses after which a watcher leaves a healthy member.
 const ANSWERS: usize = 50;
 const KILLS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(5);
@@ -37,7 +38,8 @@ fn keys(number: usize) -> [String; TOGETHER] {
     ["a", "b", "c"].map(|part| format!("{PREFIX}{number:06}/{part}"))
 }
 
-/// Writes transactions through one member after the other, for ever. Returns the revision of the last one.
+/// Writes transactions through each member in turn until aborted. Returns the task and the latest
+/// acknowledged revision.
 fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
     let newest = Arc::new(AtomicI64::new(0));
     let (clients, told) = (clients[..COUNT].to_vec(), Arc::clone(&newest));
@@ -54,9 +56,9 @@ fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
                 ..TxnRequest::default()
             };
             let mut kv = KvClient::new(clients[number % COUNT].channel());
-            // Whether the others took effect is seen at the end.
+            // Whether failed requests took effect is determined at the end.
             if let Ok(Ok(answer)) = tokio::time::timeout(PATIENCE, kv.txn(txn)).await {
-                let header = answer.into_inner().header.expect("each answer has one");
+                let header = answer.into_inner().header.expect("response should have a header");
                 told.fetch_max(header.revision, Ordering::Relaxed);
             }
             tokio::time::sleep(PAUSE).await;
@@ -82,8 +84,8 @@ fn next(heard: &Heard) -> i64 {
     heard.last_key_value().map_or(1, |(last, _)| *last) + 1
 }
 
-/// Watches at one member until it fails, or for a while. Returns whether the last write was heard. Revisions must be new and
-/// whole.
+/// Watches one member until it fails or has sent `ANSWERS` responses, and returns whether the last
+/// write was received. Each revision must be new and complete.
 async fn listen(client: &Client, heard: &mut Heard) -> Result<bool, Status> {
     let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(heard)));
     let mut watches = Watches::open_with(client.channel(), first, false).await?;
@@ -94,9 +96,9 @@ async fn listen(client: &Client, heard: &mut Heard) -> Result<bool, Status> {
         assert!(!answer.canceled, "{answer:?}");
         let next = next(heard);
         for event in answer.events {
-            let kv = event.kv.expect("it has a key");
-            assert!(kv.mod_revision >= next, "{} again", kv.mod_revision);
-            let key = String::from_utf8(kv.key.into()).expect("it is text");
+            let kv = event.kv.expect("event should have a key");
+            assert!(kv.mod_revision >= next, "revision {} was repeated", kv.mod_revision);
+            let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");
             let is_last = key == LAST;
             heard.entry(kv.mod_revision).or_default().push(key);
             if is_last {
@@ -107,19 +109,20 @@ async fn listen(client: &Client, heard: &mut Heard) -> Result<bool, Status> {
     Ok(false)
 }
 
-/// Returns all that was written, by revision.
+/// Returns all written keys, by revision.
 async fn written(three: &mut Three) -> Heard {
     let ask = async |three: &Three| three.clients[0].get_all(PREFIX, None).await.ok();
     let (_, keys) = three.until("all keys", ask).await;
     let mut written = Heard::new();
     for kv in keys {
-        let key = String::from_utf8(kv.key.into()).expect("it is text");
+        let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");
         written.entry(kv.mod_revision).or_default().push(key);
     }
     written
 }
 
-/// Asserts that all was heard up to the last write. A write that was under way when the writer ended may come after it.
+/// Asserts that every event up to the last write was received. A write that was in flight when the
+/// writer stopped may come after it.
 async fn assert_complete(heard: &Heard, three: &mut Three) {
     let written = written(three).await;
     let revisions = 0..next(heard);
@@ -127,7 +130,7 @@ async fn assert_complete(heard: &Heard, three: &mut Three) {
     let wrong: Vec<_> = wrong
         .map(|revision| (revision, heard.get(&revision), written.get(&revision)))
         .collect();
-    assert!(wrong.is_empty(), "revision, heard, written: {wrong:?}");
+    assert!(wrong.is_empty(), "mismatches (revision, received, written): {wrong:?}");
 }
 
 #[test]
@@ -138,7 +141,7 @@ fn a_watcher_that_moves_from_member_to_member_hears_each_revision_once() {
         let clients = three.clients.clone();
         let watcher = tokio::spawn(async move {
             let (mut heard, mut moves) = (Heard::new(), 0);
-            // A member that was killed is left for the next one.
+            // If the member was killed, move on to the next one.
             while !matches!(listen(&clients[moves % COUNT], &mut heard).await, Ok(true)) {
                 moves += 1;
             }
@@ -152,20 +155,21 @@ fn a_watcher_that_moves_from_member_to_member_hears_each_revision_once() {
             three.replicas.kill(leader);
             let goal = newest.load(Ordering::Relaxed) + 5;
             let has_more = async |_: &Three| (newest.load(Ordering::Relaxed) >= goal).then_some(());
-            three.until("writes without it", has_more).await;
-            three.replicas.start(leader).expect("the program starts");
+            three.until("writes while the member is down", has_more).await;
+            three.replicas.start(leader).expect("process should start");
         }
         three.all_follow().await;
         writing.abort();
         drop(writing.await);
         write_last(&mut three).await;
-        let (heard, moves) = watcher.await.expect("it heard nothing twice");
+        let (heard, moves) = watcher.await.expect("watcher should receive no duplicates");
         assert_complete(&heard, &mut three).await;
         println!("{} revisions at {moves} members", heard.len());
     });
 }
 
-/// The leader's log lacks the entries in between, so the member gets a snapshot while the watch waits.
+/// The leader has compacted the missing entries, so the member receives a snapshot while the watch
+/// is open.
 #[test]
 fn a_watch_on_a_member_that_gets_a_snapshot_misses_nothing_or_is_told() {
     block_on(async {
@@ -177,7 +181,7 @@ fn a_watch_on_a_member_that_gets_a_snapshot_misses_nothing_or_is_told() {
             let (writing, newest) = write(&three.clients);
             let goal = next(&heard) + 200;
             let has_more = async |_: &Three| (newest.load(Ordering::Relaxed) >= goal).then_some(());
-            three.until("writes without it", has_more).await;
+            three.until("writes while the member is down", has_more).await;
             writing.abort();
             drop(writing.await);
             let revision = write_last(&mut three).await;
@@ -187,9 +191,9 @@ fn a_watch_on_a_member_that_gets_a_snapshot_misses_nothing_or_is_told() {
                     physical: false,
                 };
                 let mut kv = KvClient::new(three.clients[(behind + 1) % COUNT].channel());
-                kv.compact(request).await.expect("it is compacted");
+                kv.compact(request).await.expect("compaction should succeed");
             }
-            three.replicas.start(behind).expect("the program starts");
+            three.replicas.start(behind).expect("process should start");
             let client = three.clients[behind].clone();
             if is_compacted {
                 let open = async |_: &Three| {
@@ -197,7 +201,7 @@ fn a_watch_on_a_member_that_gets_a_snapshot_misses_nothing_or_is_told() {
                     let opened = Watches::open_with(client.channel(), first, false);
                     opened.await.ok()
                 };
-                let mut watches = three.until("a watch on it", open).await;
+                let mut watches = three.until("a watch on the restarted member", open).await;
                 assert!(watches.next().await.created);
                 let told = watches.next().await;
                 assert_eq!((told.canceled, told.compact_revision), (true, revision));

@@ -1,4 +1,5 @@
-//! The archive with real processes, in a directory. `.ci/archive` does more with an S3 server.
+//! Tests of the archive with real processes and a local directory. `.ci/archive` also tests against
+//! an S3 server.
 
 use std::fs;
 use std::net::TcpListener;
@@ -26,7 +27,7 @@ impl Archive {
     fn new() -> Self {
         let folder = Folder::new();
         let [url, key] = ["store/archive", "key"].map(|name| folder.0.join(name).display().to_string());
-        fs::write(&key, "0123456789abcdef0123456789abcdef\n").expect("it is written");
+        fs::write(&key, "0123456789abcdef0123456789abcdef\n").expect("write should succeed");
         Self {
             url,
             key,
@@ -70,7 +71,7 @@ impl Archive {
             let list = self.look(&["list"]).unwrap_or_default();
             let history = list
                 .lines()
-                .filter_map(|it| it.strip_prefix("history "))
+                .filter_map(|line| line.strip_prefix("timeline "))
                 .next_back();
             let get = |id: &str| self.look(&["get", "key", "--from-history", &id[..16]]);
             history.map(get) == Some(Ok(format!("key\n{value}\n")))
@@ -99,19 +100,19 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
     archive.put(&all, "good");
     let (good, good_revision) = (Utc::after(SystemTime::now()).to_string(), revision(&all));
     let is_over = || archive.look(&["get", "key", "--at", &good]).is_ok();
-    until("the group's clock to pass that moment", is_over);
+    until("the cluster's clock to pass that time", is_over);
     soon(&all, &["del", "--prefix", ""]);
     archive.put(&all, "later");
     let snapshots = || {
-        let list = archive.look(&["list"]).expect("it is listed");
+        let list = archive.look(&["list"]).expect("listing should succeed");
         let count = after(&list, ": ").split(' ').next().map(str::parse::<u32>);
-        count.expect("there is one").expect("it is a number")
+        count.expect("list should contain a snapshot count").expect("value should be a number")
     };
     let so_far = snapshots();
     until("a snapshot after the deletion", || snapshots() > so_far + 1);
 
-    let deletions = archive.look(&["deletions"]).expect("they are listed");
-    let the_one = format!(": 1 key \"key\"; the moment before is --revision {good_revision}\n");
+    let deletions = archive.look(&["deletions"]).expect("listing should succeed");
+    let the_one = format!(": 1 key \"key\"; the preceding state is --revision {good_revision}\n");
     assert!(
         deletions.ends_with(&the_one) && deletions.lines().count() == 2,
         "{deletions}"
@@ -125,9 +126,9 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
         let value = archive.look(&["get", "key", "--print-value-only", moment[0], moment[1]]);
         assert_eq!(value.as_deref(), Ok("good\n"));
     }
-    let before = archive.look(&["list"]).expect("it is listed");
+    let before = archive.look(&["list"]).expect("listing should succeed");
     let in_use = archive.restore(&three[0], &["--at", &good, "--dry-run"]);
-    assert!(in_use.is_err_and(|it| it.contains("isn't empty")));
+    assert!(in_use.is_err_and(|error| error.contains("is not empty")));
     let dry_run = [
         "snapshot",
         "restore",
@@ -136,7 +137,7 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
         &good,
         "--dry-run",
     ];
-    let proof = ended(&[&dry_run, &archive.flags()[2..4]].concat()).expect("it is there");
+    let proof = ended(&[&dry_run, &archive.flags()[2..4]].concat()).expect("dry run should succeed");
     assert!(
         proof.starts_with(&format!(
             "can be restored: revision {good_revision} at {good}"
@@ -146,7 +147,7 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
     assert_eq!(
         archive
             .look(&["list"])
-            .expect("it is listed")
+            .expect("listing should succeed")
             .lines()
             .count(),
         before.lines().count()
@@ -157,16 +158,16 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
     three.iter().for_each(remove_data);
     let first = archive
         .restore(&three[0], &["--at", &good])
-        .expect("it is restored");
+        .expect("restore should succeed");
     let history = &after(&first, "`--history ")[..16];
     let again = archive
         .restore(&three[1], &["--at", &good])
-        .expect_err("it would be another cluster");
+        .expect_err("second restore should require --history");
     assert!(again.contains(&format!("`--history {history}`")), "{again}");
     for server in &three[1..] {
         archive
             .restore(server, &["--history", history])
-            .expect("it is restored");
+            .expect("restore should succeed");
     }
     three.iter_mut().for_each(Server::restart);
     for server in &three {
@@ -174,11 +175,11 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
         assert_eq!(revision(&server.client_url), highest + BUMP);
     }
     archive.put(&all, "restored");
-    let list = archive.look(&["list"]).expect("it is listed");
-    assert_eq!(list.matches("\nhistory ").count(), 1, "{list}");
+    let list = archive.look(&["list"]).expect("listing should succeed");
+    assert_eq!(list.matches("\ntimeline ").count(), 1, "{list}");
     assert!(
         list.contains(&format!(
-            "history {history} of cluster {}",
+            "timeline {history} of cluster {}",
             history.trim_start_matches('0')
         )),
         "{list}"
@@ -226,7 +227,7 @@ fn deletions_include_keys_of_a_lease() {
 
     let deletions = archive.look(&["deletions"]).unwrap();
     let what = "2 keys with prefix \"/services/\" (lease expired or revoked)";
-    let line = format!("{what}; the moment before is --revision {before}\n");
+    let line = format!("{what}; the preceding state is --revision {before}\n");
     assert!(deletions.ends_with(&line), "{deletions}");
 }
 
@@ -239,7 +240,7 @@ fn a_recovered_cluster_goes_on_above_the_revisions_of_all_histories() {
     let highest = revision(&three[0].client_url);
     three.iter_mut().for_each(Server::kill);
     remove_data(&three[1]);
-    archive.restore(&three[1], &[]).expect("it is restored");
+    archive.restore(&three[1], &[]).expect("restore should succeed");
 
     let recover = [
         "recover",
@@ -247,15 +248,15 @@ fn a_recovered_cluster_goes_on_above_the_revisions_of_all_histories() {
         "--data-dir",
         &three[0].flag("--data-dir"),
     ];
-    ended(&[&recover[..], &archive.flags()[..4]].concat()).expect("it is recovered");
+    ended(&[&recover[..], &archive.flags()[..4]].concat()).expect("recovery should succeed");
     three[0].restart();
     assert!(revision(&three[0].client_url) >= highest + 2 * BUMP);
     archive.put(&three[0].client_url, "recovered");
     assert_eq!(
         archive
             .look(&["list"])
-            .expect("it is listed")
-            .matches("\nhistory ")
+            .expect("listing should succeed")
+            .matches("\ntimeline ")
             .count(),
         2
     );
@@ -266,23 +267,23 @@ fn status_metrics_page_and_log_say_since_when_nothing_was_archived() {
     let (archive, page) = (Archive::new(), format!("127.0.0.1:{}", free_port()));
     let in_the_way = std::path::Path::new(&archive.url)
         .parent()
-        .expect("it has one");
-    fs::write(in_the_way, "a file in place of the store's directory").expect("it is written");
+        .expect("path should have a parent");
+    fs::write(in_the_way, "a file in place of the store's directory").expect("write should succeed");
     let page_url = format!("--listen-page-urls=http://{page}");
     let server = Server::ours_with(&[&archive.flags()[..], &[&page_url]].concat());
     soon(&server.client_url, &["put", "key", "it is taken"]);
 
     let told = || {
-        let behind = "\nlittle_raft_archive_behind_since_timestamp_seconds 1";
+        let behind = "\nlittle_raft_archive_lagging_since_timestamp_seconds 1";
         let status = soon(&server.client_url, &["endpoint", "status"]);
         [
-            status.contains("nothing was archived since 2"),
+            status.contains("the archive has been lagging since 2"),
             http(server.address(), "/metrics").contains(behind),
         ]
     };
     until("status and metrics", || told() == [true; 2]);
     until("a warning", || {
-        server.said().contains("; writes go on: the store of")
+        server.said().contains("still accepts writes: request to object store")
     });
     let is_shown = |replica: &little_raft_page::frame::Replica| replica.archive_behind_since.is_some();
     assert!(
@@ -291,10 +292,10 @@ fn status_metrics_page_and_log_say_since_when_nothing_was_archived() {
             .any(|frame| frame.replicas.iter().any(is_shown))
     );
 
-    fs::remove_file(in_the_way).expect("it is there");
+    fs::remove_file(in_the_way).expect("path should exist");
     archive.put(&server.client_url, "it is archived");
     until("status and metrics", || told() == [false; 2]);
-    until("the news", || {
+    until("the recovery to be logged", || {
         server.said().contains("the archive is up to date again")
     });
 }
@@ -323,31 +324,31 @@ fn mistakes_are_told_and_leave_nothing_behind() {
     server.stop();
     remove_data(&server);
     for (moment, says) in [
-        (["--at", "2001-01-01 00:00"], "is before its first one"),
-        (["--at", "yesterday"], "write it like"),
-        (["--revision", "77"], "no history has this revision"),
-        (["--history", "abc"], "has no history 0000000000000abc"),
+        (["--at", "2001-01-01 00:00"], "is before the oldest restorable time"),
+        (["--at", "yesterday"], "expected a time such as"),
+        (["--revision", "77"], "no timeline contains this revision"),
+        (["--history", "abc"], "timeline 0000000000000abc not found"),
     ] {
         let refused = archive.restore(&server, &moment).expect_err(says);
         assert!(refused.contains(says), "{refused}");
     }
     let data_dir = server.flag("--data-dir");
     assert!(
-        !fs::exists(&data_dir).expect("it is asked")
-            && !fs::exists(data_dir + ".restoring").expect("it is asked")
+        !fs::exists(&data_dir).expect("existence check should succeed")
+            && !fs::exists(data_dir + ".restoring").expect("existence check should succeed")
     );
     for (args, says) in [
         (
             &["archive", "list", &archive.url][..],
-            "name its key with --archive-key-file",
+            "pass its key with --archive-key-file",
         ),
         (
             &["snapshot", "restore", &archive.key, "--at", "1m ago"],
-            "is no archive",
+            "is not an archive",
         ),
         (
             &["serve", "--archive-url", "s3:/bucket"],
-            "write s3://bucket/prefix",
+            "expected s3://bucket/prefix",
         ),
     ] {
         let refused = ended(args).expect_err(says);
@@ -451,7 +452,7 @@ fn deletions_fall_back_to_an_older_snapshot() {
     let folder = format!(
         "{}/{}/snapshots",
         archive.url,
-        &after(&list, "history ")[..16]
+        &after(&list, "timeline ")[..16]
     );
     let snapshots = || {
         let paths = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
@@ -472,8 +473,8 @@ fn the_archive_has_no_key_that_signs_tokens() {
     let folder = Folder::new();
     let url = folder.0.join("archive").display().to_string();
     let mut server = Server::ours_with(&["--archive-url", &url, "--archive-max-lag=100ms"]);
-    let has_published = || server.said().contains("the cluster has this member's name");
-    until("its key to be in the log", has_published);
+    let has_published = || server.said().contains("published this member's name");
+    until("the member's key to be in the log", has_published);
     soon(&server.client_url, &["put", "key", "value"]);
     let has_begun =
         || ended(&["archive", "get", "key", "--archive-url", &url]).is_ok_and(|output| !output.is_empty());
@@ -483,22 +484,23 @@ fn the_archive_has_no_key_that_signs_tokens() {
     let mut unpacked = Vec::new();
     unpack(&folder.0, &mut unpacked);
     let has = |bytes: &[u8]| unpacked.windows(bytes.len()).any(|window| window == bytes);
-    let pem = fs::read_to_string(server.folder.0.join("data/token.key")).expect("it is there");
-    let key = rcgen::KeyPair::from_pem(&pem).expect("it is a key");
-    // In PKCS #8, the secret of an Ed25519 key stands behind 16 bytes.
+    let pem = fs::read_to_string(server.folder.0.join("data/token.key")).expect("path should exist");
+    let key = rcgen::KeyPair::from_pem(&pem).expect("key should parse");
+    // In PKCS #8, the Ed25519 private key starts at offset 16.
     let secret = &key.serialized_der()[16..48];
     assert!(has(key.public_key_raw()) && !has(secret) && !has(pem.as_bytes()));
 }
 
-/// Appends the content of all objects in a folder, by the layout of `library/archive/FORMAT.md`.
+/// Appends the decompressed contents of all objects in a directory. See `library/archive/FORMAT.md`
+/// for the layout.
 fn unpack(folder: &std::path::Path, all: &mut Vec<u8>) {
     for path in fs::read_dir(folder)
-        .expect("it is listed")
-        .map(|entry| entry.expect("it is listed").path())
+        .expect("listing should succeed")
+        .map(|entry| entry.expect("listing should succeed").path())
     {
         match fs::read(&path) {
             Ok(object) => zstd::stream::copy_decode(&object[5..object.len() - 4], &mut *all)
-                .expect("it is unpacked"),
+                .expect("object should decompress"),
             Err(_) => unpack(&path, all),
         }
     }
@@ -514,7 +516,7 @@ fn member_without_an_archive_url_warns_and_reports_the_lag() {
     three[0].kill();
     until("the lag to be reported", || {
         let metrics = http(three[1].address(), "/metrics");
-        let name = "little_raft_archive_behind_since_timestamp_seconds ";
+        let name = "little_raft_archive_lagging_since_timestamp_seconds ";
         let mut values = metrics.lines().filter_map(|line| line.strip_prefix(name));
         values.any(|value| value != "0")
     });

@@ -1,4 +1,5 @@
-//! Users, roles and rights: what a real etcd answers, and what its security advisories have corrected since.
+//! Tests users, roles and permissions against a real etcd and against the fixes in its security
+//! advisories.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
@@ -26,10 +27,10 @@ use crate::common::Server;
 use crate::told::{CHEAP_PASSWORDS, Told, compare};
 use crate::watches::{Watches, watch};
 
-/// Returns a request of a user, who is known by this token.
+/// Wraps `message` in a request that carries `token`.
 fn by<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    let token = token.parse().expect("it is text");
+    let token = token.parse().expect("value should be valid metadata");
     request.metadata_mut().insert("token", token);
     request
 }
@@ -108,7 +109,8 @@ fn txn(ops: Vec<Op>) -> TxnRequest {
     }
 }
 
-/// Adds root, and the user ann with the role `reader`, and lets rights count. Returns the tokens of both.
+/// Adds `root` and a user `ann` with the role `reader`, and enables authentication. Returns both
+/// users' tokens.
 async fn prepare(auth: &mut AuthClient<Channel>, told: &mut Told) -> (String, String) {
     told.tell("status", auth.auth_status(AuthStatusRequest {}).await);
     told.tell("enable", auth.auth_enable(AuthEnableRequest {}).await);
@@ -151,7 +153,7 @@ async fn prepare(auth: &mut AuthClient<Channel>, told: &mut Told) -> (String, St
     let root = auth.authenticate(login("root", "r")).await;
     let ann = auth.authenticate(login("ann", "a")).await;
     let token = |answer: Result<Response<AuthenticateResponse>, Status>| {
-        answer.expect("the password is right").into_inner().token
+        answer.expect("authentication should succeed").into_inner().token
     };
     (token(root), token(ann))
 }
@@ -169,7 +171,7 @@ async fn story(channel: Channel) -> Vec<String> {
     let again = auth.authenticate(by("wrong.1", login("ann", "b"))).await;
     told.tell("login with an old token", again);
 
-    // Reads and writes of ann, and of somebody without a token or with a wrong one.
+    // Reads and writes by ann, and by clients with a missing or invalid token.
     told.tell("nobody reads", kv.range(range("a", "")).await);
     told.tell("nobody puts", kv.put(put("a")).await);
     let wrong = kv.range(by("wrong.1", range("a", ""))).await;
@@ -211,7 +213,7 @@ async fn story(channel: Channel) -> Vec<String> {
         told.tell("ann's transaction", answer);
     }
 
-    // Leases: whoever ends one deletes its keys.
+    // Revoking a lease deletes its keys, so it requires permission on them.
     let granted = lease.lease_grant(by(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
     told.tell("ann's lease", granted.await);
     let bound = |key| PutRequest {
@@ -224,7 +226,7 @@ async fn story(channel: Channel) -> Vec<String> {
     told.tell("ann revokes", lease.lease_revoke(by(&ann, revoke)).await);
     told.tell("root revokes", lease.lease_revoke(by(&root, revoke)).await);
 
-    // Management is for root. Everybody may look at himself.
+    // Only root can manage users and roles, but users can view their own.
     told.tell("add user", auth.user_add(by(&ann, user("eve", "e"))).await);
     let status = auth.auth_status(by(&root, AuthStatusRequest {})).await;
     told.tell("status", status);
@@ -251,7 +253,7 @@ async fn story(channel: Channel) -> Vec<String> {
         auth.role_list(by(&ann, AuthRoleListRequest {})).await,
     );
 
-    // Nobody can take root's power away.
+    // The root user and role cannot be removed.
     let delete_user = |name: &str| AuthUserDeleteRequest { name: name.into() };
     let delete_role = |role: &str| AuthRoleDeleteRequest { role: role.into() };
     let take = |name: &str, role: &str| AuthUserRevokeRoleRequest {
@@ -271,7 +273,7 @@ async fn story(channel: Channel) -> Vec<String> {
         told.tell("revoke role", taken);
     }
 
-    // Rights that overlap count together.
+    // Overlapping permissions are combined.
     for request in [
         permit("reader", Type::Write, "b", "d"),
         permit("reader", Type::Read, "d", "g"),
@@ -288,7 +290,7 @@ async fn story(channel: Channel) -> Vec<String> {
         told.tell("ann reads", read);
     }
 
-    // A change counts at once.
+    // Changes take effect immediately.
     let forbid = |key: &'static str| AuthRoleRevokePermissionRequest {
         role: "reader".into(),
         key: key.into(),
@@ -323,7 +325,7 @@ fn users_and_roles_are_answered_as_by_etcd() {
     compare(story);
 }
 
-/// Returns why a watch is refused, if it is.
+/// Returns the reason why a watch was rejected, or an empty string.
 fn refusal(first: &WatchResponse) -> &str {
     assert!(
         first.created && first.canceled == (first.watch_id == -1),
@@ -332,8 +334,8 @@ fn refusal(first: &WatchResponse) -> &str {
     &first.cancel_reason
 }
 
-/// A client may keep one stream for days. The answers are those of etcd 3.7. After a refusal, etcd 3.5 sends nothing to the
-/// stream's first watch.
+/// A client may keep one stream open for days. The expected responses are those of etcd 3.7; after
+/// a rejection, etcd 3.5 stops serving the stream's first watch.
 #[test]
 fn a_new_watch_on_an_old_stream_has_the_rights_that_its_user_has_by_then() {
     const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
@@ -348,11 +350,11 @@ fn a_new_watch_on_an_old_stream_has_the_rights_that_its_user_has_by_then() {
         let open = async |metadata| {
             let x = RequestUnion::CreateRequest(watch("x", "", 0));
             let stream = Watches::open_as(channel.clone(), x, metadata).await;
-            let mut stream = stream.expect("only its watches are refused");
+            let mut stream = stream.expect("stream should open even if its watch is rejected");
             (stream.next().await, stream)
         };
         let (first, mut early) = open(None).await;
-        assert_eq!(refusal(&first), "", "rights don't count yet");
+        assert_eq!(refusal(&first), "", "authentication is not enabled yet");
         let (root, ann) = prepare(&mut auth, &mut Told::default()).await;
         assert_eq!(refusal(&early.watch(watch("x", "", 0)).await), NOBODY);
         assert_eq!(refusal(&open(None).await.0), NOBODY);
@@ -362,40 +364,40 @@ fn a_new_watch_on_an_old_stream_has_the_rights_that_its_user_has_by_then() {
         assert_eq!(refusal(&first), "");
 
         let changed = auth.role_add(by(&root, role("other"))).await;
-        changed.expect("root may all");
+        changed.expect("root should be allowed");
         for (key, end, expected) in [("a", "c", ""), ("z", "", DENIED), ("x", "", "")] {
             let first = stream.watch(watch(key, end, 0)).await;
             assert_eq!(refusal(&first), expected, "{key}");
         }
-        // A right goes, and what was begun with it goes on.
+        // Revoking a permission does not affect existing watches.
         let forbid = AuthRoleRevokePermissionRequest {
             role: "reader".into(),
             key: "x".into(),
             range_end: Default::default(),
         };
         let changed = auth.role_revoke_permission(by(&root, forbid)).await;
-        changed.expect("root may all");
+        changed.expect("root should be allowed");
         assert_eq!(refusal(&stream.watch(watch("x", "", 0)).await), DENIED);
-        kv.put(by(&root, put("x"))).await.expect("root may all");
+        kv.put(by(&root, put("x"))).await.expect("root should be allowed");
         for _ in 0..2 {
             assert_eq!(stream.next().await.events.len(), 1);
         }
-        // The token goes with the password.
+        // Changing the password invalidates the token.
         let changed = AuthUserChangePasswordRequest {
             name: "ann".into(),
             password: "other".into(),
             hashed_password: String::new(),
         };
         let changed = auth.user_change_password(by(&root, changed)).await;
-        changed.expect("root may all");
+        changed.expect("root should be allowed");
         assert_eq!(refusal(&stream.watch(watch("a", "", 0)).await), BAD_TOKEN);
         let changed = auth.auth_disable(by(&root, AuthDisableRequest {})).await;
-        changed.expect("root may all");
+        changed.expect("root should be allowed");
         assert_eq!(refusal(&stream.watch(watch("z", "", 0)).await), "");
     });
 }
 
-/// On etcd such a client has to log in again, and most don't.
+/// With etcd, such a client has to authenticate again, which most clients do not do.
 #[test]
 fn a_stream_may_be_open_for_longer_than_its_token_counts() {
     let ttl = Duration::from_secs(1);
@@ -407,13 +409,13 @@ fn a_stream_may_be_open_for_longer_than_its_token_counts() {
         let open = async |token: &str| {
             let first = RequestUnion::CreateRequest(watch("x", "", 0));
             let opened = Watches::open_as(channel.clone(), first, Some(("token", token))).await;
-            let mut stream = opened.expect("it is opened");
+            let mut stream = opened.expect("stream should open");
             (stream.next().await, stream)
         };
-        // On a busy machine, even the first watch may come too late.
+        // On a busy host, the token may expire even before the first watch.
         let (ann, mut stream) = loop {
             let ann = auth.authenticate(login("ann", "a")).await;
-            let ann = ann.expect("the password is right").into_inner().token;
+            let ann = ann.expect("authentication should succeed").into_inner().token;
             let (first, stream) = open(&ann).await;
             if !first.canceled {
                 break (ann, stream);
@@ -423,7 +425,7 @@ fn a_stream_may_be_open_for_longer_than_its_token_counts() {
         assert!(!stream.watch(watch("a", "", 0)).await.canceled);
         assert!(
             stream.watch(watch("z", "", 0)).await.canceled,
-            "ann may not read it"
+            "ann has no permission on this key"
         );
         let (refused, _) = open(&ann).await;
         assert!(
@@ -433,7 +435,8 @@ fn a_stream_may_be_open_for_longer_than_its_token_counts() {
     });
 }
 
-/// Each of these was allowed by some version of etcd, and is a security advisory of 2023 or later.
+/// Each of these requests was allowed by some version of etcd, and is the subject of a security
+/// advisory from 2023 or later.
 #[test]
 fn what_etcds_advisories_forbid_is_refused() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
@@ -447,12 +450,12 @@ fn what_etcds_advisories_forbid_is_refused() {
         lease
             .lease_grant(by(&root, grant))
             .await
-            .expect("it is granted");
+            .expect("grant should succeed");
         let secret = PutRequest {
             lease: 5,
             ..put("z")
         };
-        kv.put(by(&root, secret)).await.expect("root may all");
+        kv.put(by(&root, secret)).await.expect("root should be allowed");
         let denied = |what: &str, answer: Result<(), Status>| {
             let status = answer.expect_err(what);
             assert_eq!(status.code(), Code::PermissionDenied, "{what}: {status}");
@@ -462,18 +465,18 @@ fn what_etcds_advisories_forbid_is_refused() {
         let keys = LeaseTimeToLiveRequest { id: 5, keys: true };
         let answer = lease.lease_time_to_live(by(&ann, keys)).await;
         denied("names of keys", answer.map(drop));
-        // A transaction in a transaction.
+        // A nested transaction.
         let nested = txn(vec![Op::RequestTxn(txn(vec![Op::RequestRange(range(
             "z", "",
         ))]))]);
         denied("nested", kv.txn(by(&ann, nested)).await.map(drop));
         let nested = txn(vec![Op::RequestTxn(txn(vec![Op::RequestPut(put("z"))]))]);
         denied("nested", kv.txn(by(&ann, nested)).await.map(drop));
-        // What a put in a transaction returns, and the lease that it joins. Ann may write c, and the role loses the right to
-        // read it.
+        // A put in a transaction that returns the previous value or attaches a lease. Ann can write
+        // `c` but no longer read it.
         let only_write = permit("reader", Type::Write, "c", "e");
         let changed = auth.role_grant_permission(by(&root, only_write)).await;
-        changed.expect("root may all");
+        changed.expect("root should be allowed");
         let previous = PutRequest {
             prev_kv: true,
             ..put("c")
@@ -486,7 +489,7 @@ fn what_etcds_advisories_forbid_is_refused() {
         };
         let joins = txn(vec![Op::RequestPut(joins)]);
         denied("joins a lease", kv.txn(by(&ann, joins)).await.map(drop));
-        // A compare tells something about a key.
+        // A comparison reveals information about a key.
         let compares = TxnRequest {
             compare: vec![Compare {
                 key: "z".into(),
@@ -498,7 +501,7 @@ fn what_etcds_advisories_forbid_is_refused() {
         };
         denied("compares", kv.txn(by(&ann, compares)).await.map(drop));
 
-        // Calls without a token.
+        // Requests without a token.
         let nobody = |what: &str, answer: Result<(), Status>| {
             let status = answer.expect_err(what);
             assert_eq!(status.message(), "etcdserver: user name is empty", "{what}");
@@ -520,7 +523,7 @@ fn what_etcds_advisories_forbid_is_refused() {
         let compacted = kv.compact(CompactionRequest::default()).await;
         nobody("compact", compacted.map(drop));
         let pieces = kv.range_stream(by(&ann, range("z", ""))).await;
-        denied("a range in pieces", pieces.map(drop));
+        denied("streamed range", pieces.map(drop));
         let saved = maintenance.snapshot(by(&ann, SnapshotRequest {})).await;
         denied("a backup", saved.map(drop));
     });
@@ -533,14 +536,14 @@ fn who_has_no_password_cant_log_in() {
         let mut auth = AuthClient::new(server.channel().await);
         prepare(&mut auth, &mut Told::default()).await;
         let root = auth.authenticate(login("root", "r")).await;
-        let root = root.expect("it is right").into_inner().token;
+        let root = root.expect("authentication should succeed").into_inner().token;
         let eve = AuthUserAddRequest {
             options: Some(UserAddOptions { no_password: true }),
             ..user("eve", "")
         };
-        auth.user_add(by(&root, eve)).await.expect("root may all");
+        auth.user_add(by(&root, eve)).await.expect("root should be allowed");
         let refused = auth.authenticate(login("eve", "")).await;
-        let refused = refused.expect_err("there is no right password");
+        let refused = refused.expect_err("authentication should fail");
         assert!(refused.message().contains("authentication failed"));
     });
 }
@@ -555,7 +558,7 @@ fn odd_passwords_and_permissions_are_answered_as_by_etcd() {
             ..user("eve", "")
         };
         told.tell("add", auth.user_add(by(&root, eve)).await);
-        let hash = BASE64_STANDARD.encode(bcrypt::hash("strong", 4).expect("it is short"));
+        let hash = BASE64_STANDARD.encode(bcrypt::hash("strong", 4).expect("length should be within the limit"));
         let too_long = "x".repeat(73);
         for (name, password, hashed_password) in [
             ("ann", "", &hash[..]),
@@ -577,13 +580,13 @@ fn odd_passwords_and_permissions_are_answered_as_by_etcd() {
         }
 
         let mut unknown = permit("reader", Type::Read, "m", "");
-        unknown.perm.as_mut().expect("it has one").perm_type = 3;
+        unknown.perm.as_mut().expect("permission should be set").perm_type = 3;
         told.tell(
             "grant",
             auth.role_grant_permission(by(&root, unknown)).await,
         );
         let ann = auth.authenticate(login("ann", "a")).await;
-        let ann = ann.expect("it is right").into_inner().token;
+        let ann = ann.expect("authentication should succeed").into_inner().token;
         let mut kv = KvClient::new(channel);
         told.tell("unknown type", kv.range(by(&ann, range("m", ""))).await);
         told.tell("no keys", kv.delete_range(by(&ann, delete("z", "y"))).await);
@@ -600,28 +603,28 @@ fn a_lease_is_kept_alive_until_its_keeper_has_another_password() {
         let (root, ann) = prepare(&mut auth, &mut Told::default()).await;
         let mut lease = LeaseClient::new(channel);
         let granted = lease.lease_grant(by(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
-        granted.await.expect("every user may");
+        granted.await.expect("any user should be allowed");
         let (requests, stream) = mpsc::channel(1);
         let stream = by(&ann, ReceiverStream::new(stream));
         let answers = lease.lease_keep_alive(stream).await;
-        let mut answers = answers.expect("every user may").into_inner();
+        let mut answers = answers.expect("any user should be allowed").into_inner();
         let mut keep = async || {
             let sent = requests.send(LeaseKeepAliveRequest { id: 5 }).await;
-            sent.expect("the stream goes on");
+            sent.expect("stream should continue");
             answers.message().await
         };
-        keep().await.expect("it is her lease");
+        keep().await.expect("renewal should succeed");
         let other = auth.user_add(by(&root, user("eve", "e"))).await;
-        other.expect("root may all");
-        keep().await.expect("nothing has changed for her");
+        other.expect("root should be allowed");
+        keep().await.expect("other users' changes should not affect the stream");
         let changed = AuthUserChangePasswordRequest {
             name: "ann".into(),
             password: "b".into(),
             ..AuthUserChangePasswordRequest::default()
         };
         let changed = auth.user_change_password(by(&root, changed)).await;
-        changed.expect("root may all");
-        let refused = keep().await.expect_err("she has to log in again");
+        changed.expect("root should be allowed");
+        let refused = keep().await.expect_err("renewal should fail after the password change");
         assert!(refused.message().contains("revision of auth store is old"));
     });
 }

@@ -42,27 +42,27 @@ fn restore(file: &str, server: &Server) -> (Option<i32>, String, String) {
     said(&args)
 }
 
-/// Returns the new cluster's id from the output of a restore, with leading zeros as in logs.
+/// Returns the new cluster's ID from the output of a restore, zero-padded as in logs.
 fn cluster(restored: &str) -> String {
     let id = after(restored, " of cluster ").split(',').next();
-    format!("{:0>16}", id.expect("an id"))
+    format!("{:0>16}", id.expect("output should contain an ID"))
 }
 
-/// Returns what a command shows beside its output.
+/// Returns what a command writes to standard error when that is a terminal.
 fn shown_in_terminal(args: &[&str]) -> String {
     let (mut user, program) = terminal();
     let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
-    // Without this variable, nothing is shown.
+    // Progress bars are hidden unless `TERM` is set.
     command.args(args).env("TERM", "xterm");
     let command = command.stdout(Stdio::null()).stderr(program);
-    ended(command.spawn().expect("the program starts"), BOUND);
+    ended(command.spawn().expect("process should start"), BOUND);
     let mut shown = [0; 1024];
-    let length = user.read(&mut shown).expect("it shows something");
+    let length = user.read(&mut shown).expect("terminal should have output");
     text(&shown[..length])
 }
 
 pub fn remove_data(server: &Server) {
-    fs::remove_dir_all(server.flag("--data-dir")).expect("it is there");
+    fs::remove_dir_all(server.flag("--data-dir")).expect("path should exist");
 }
 
 fn gets(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, String, String) {
@@ -100,14 +100,14 @@ fn p59_a_new_cluster_begins_with_a_saved_copy_and_the_old_one_is_refused() {
         soon(&all, &["put", "key0", &format!("later{n}")]);
     }
     let seen = revision(&urls[0]);
-    // A put may be repeated.
+    // A put may have been retried.
     assert!(seen >= saved_at + 10);
 
-    // The first server is restored in place of an old one. It meets two old servers, which are still a majority.
+    // Restore only the first server. The two old servers still form a quorum.
     let dir = three[0].flag("--data-dir");
     let (code, _, error) = restore(&file, &three[0]);
     assert_eq!(code, Some(1));
-    let exists = format!("{dir} exists already and isn't empty; name a new data directory\n");
+    let exists = format!("{dir} already exists and is not empty; specify a new data directory\n");
     assert_eq!(error, format!("little-raft: {exists}"));
     three[0].kill();
     remove_data(&three[0]);
@@ -115,7 +115,7 @@ fn p59_a_new_cluster_begins_with_a_saved_copy_and_the_old_one_is_refused() {
     assert_eq!((code, error), (Some(0), String::new()));
     let new = cluster(&restored);
     three[0].restart();
-    until("it is turned down", || {
+    until("the restored server to be rejected", || {
         three[1]
             .said()
             .contains(&format!("it belongs to cluster {new}, this replica to"))
@@ -132,14 +132,14 @@ fn p59_a_new_cluster_begins_with_a_saved_copy_and_the_old_one_is_refused() {
         "get",
         "key0",
     ]);
-    assert_eq!(code, Some(1), "nobody follows it, and it follows nobody");
+    assert_eq!(code, Some(1), "the restored server should have no quorum");
 
     // The other servers are restored from the same file.
     let kept = Folder::new();
     for server in &mut three[1..] {
         server.kill();
     }
-    fs::rename(three[2].flag("--data-dir"), kept.0.join("data")).expect("it is moved");
+    fs::rename(three[2].flag("--data-dir"), kept.0.join("data")).expect("rename should succeed");
     remove_data(&three[1]);
     for server in &mut three[1..] {
         let (code, again, error) = restore(&file, server);
@@ -171,7 +171,7 @@ fn p59_a_new_cluster_begins_with_a_saved_copy_and_the_old_one_is_refused() {
     let url = format!("http://127.0.0.1:{}", free_port());
     soon(&all, &["member", "add", "four", "--peer-urls", &url]);
     let four = Server::joining("four", &url, &three[0].flag("--initial-cluster"), &[]);
-    until("it votes", || {
+    until("the new member to become a voter", || {
         let rows = members(&urls[0]);
         let row = rows.iter().find(|row| row.contains(&url));
         row.is_some_and(|row| row.contains(", started, ") && row.ends_with(", false"))
@@ -185,10 +185,10 @@ fn p59_a_new_cluster_begins_with_a_saved_copy_and_the_old_one_is_refused() {
     // An old server returns with its old data. The new servers reject it and continue.
     three[2].kill();
     remove_data(&three[2]);
-    fs::rename(kept.0.join("data"), three[2].flag("--data-dir")).expect("it is moved back");
+    fs::rename(kept.0.join("data"), three[2].flag("--data-dir")).expect("directory should be moved back");
     let before = three[2].said().len();
     three[2].restart();
-    until("it is turned down", || {
+    until("the old server to be rejected", || {
         three[2].said()[before..].contains(&format!("it belongs to cluster {new}, this replica to"))
             || three[1]
                 .said()
@@ -206,7 +206,8 @@ fn p59_a_new_cluster_begins_with_a_saved_copy_and_the_old_one_is_refused() {
     assert_eq!(soon(&urls[1], &["get", "without"]), "without\nit\n");
 }
 
-/// Returns a server with one key that was killed after a backup, and the file of that backup in its folder.
+/// Writes one key, takes a backup and kills the server. Returns the server and the backup's
+/// directory and path.
 fn saved() -> (Server, Folder, String) {
     let mut one = Server::ours_with(&["--name", "default"]);
     soon(&one.client_url, &["put", "key", "value"]);
@@ -223,7 +224,7 @@ fn p59_a_restore_that_was_cut_short_leaves_nothing_that_starts() {
     let (mut one, _folder, file) = saved();
     let dir = one.flag("--data-dir");
     let half = format!("{dir}.restoring");
-    fs::rename(&dir, &half).expect("it is moved");
+    fs::rename(&dir, &half).expect("rename should succeed");
     let (code, _, error) = restore(&file, &one);
     assert_eq!((code, error), (Some(0), String::new()));
     assert!(!Path::new(&half).exists());
@@ -232,23 +233,23 @@ fn p59_a_restore_that_was_cut_short_leaves_nothing_that_starts() {
     assert!(revision(&one.client_url) > BUMP);
 }
 
-/// A mounted volume is there before anything is restored, and can't be replaced.
+/// A mounted volume already exists before the restore and cannot be replaced.
 #[test]
 fn an_empty_directory_is_restored_into() {
     let (mut one, _folder, file) = saved();
     remove_data(&one);
     let dir = one.flag("--data-dir");
-    // The second is what an attempt leaves that was cut short.
+    // The second directory is left over from an interrupted restore.
     for inside in ["lost+found", "restoring/raft"] {
-        fs::create_dir_all(Path::new(&dir).join(inside)).expect("it can be made");
+        fs::create_dir_all(Path::new(&dir).join(inside)).expect("directory should be created");
     }
-    let before = fs::metadata(&dir).expect("it is there").ino();
+    let before = fs::metadata(&dir).expect("path should exist").ino();
     let (code, _, error) = restore(&file, &one);
     assert_eq!((code, error), (Some(0), String::new()));
-    assert_eq!(fs::metadata(&dir).expect("it is there").ino(), before);
+    assert_eq!(fs::metadata(&dir).expect("path should exist").ino(), before);
     assert!(!Path::new(&dir).join("restoring").exists());
     let (code, _, _) = restore(&file, &one);
-    assert_eq!(code, Some(1), "what was restored stays");
+    assert_eq!(code, Some(1), "a second restore should not overwrite the data");
     one.restart();
     assert_eq!(soon(&one.client_url, &["get", "key"]), "key\nvalue\n");
 }
@@ -262,11 +263,11 @@ fn a_copy_that_is_not_whole_is_refused() {
     let folder = Folder::new();
     let file = folder.0.join("copy").display().to_string();
     soon(&one.client_url, &["snapshot", "save", &file]);
-    let sound = fs::read(&file).expect("it is there");
+    let sound = fs::read(&file).expect("path should exist");
     assert_eq!(sound.len() % 512, 32);
     let data_dir = folder.0.join("new").display().to_string();
     let refused = |bytes: &[u8], what: &str| {
-        fs::write(&file, bytes).expect("it is written");
+        fs::write(&file, bytes).expect("write should succeed");
         let restore = ["snapshot", "restore", &file, "--data-dir", &data_dir];
         for args in [&["snapshot", "status", &file][..], &restore] {
             let (code, out, error) = said(args);
@@ -275,16 +276,16 @@ fn a_copy_that_is_not_whole_is_refused() {
         }
         assert!(!Path::new(&data_dir).exists());
     };
-    refused(b"", "it is no backup, or not all of one");
+    refused(b"", "not a backup, or truncated");
     refused(
         &sound[..sound.len() - 1],
-        "it is no backup, or not all of one",
+        "not a backup, or truncated",
     );
-    refused(&sound[..544], "its SHA-256 is wrong");
+    refused(&sound[..544], "SHA-256 checksum mismatch");
     for at in (0..sound.len()).step_by(97) {
         let mut other = sound.clone();
         other[at] ^= 4;
-        refused(&other, "its SHA-256 is wrong");
+        refused(&other, "SHA-256 checksum mismatch");
     }
     let nowhere = folder.0.join("nowhere").display().to_string();
     let (code, _, error) = said(&["snapshot", "status", &nowhere]);

@@ -1,5 +1,5 @@
-//! Bad input from users and disks: the program reports what happened, where, and what to do. All acknowledged writes
-//! are still there afterwards.
+//! Invalid input from users and disks: the server must report what happened, where, and what to do,
+//! without losing acknowledged writes.
 
 use std::fs;
 use std::net::TcpListener;
@@ -22,11 +22,11 @@ fn a_port_in_use_is_named() {
         ("--listen-peer-urls", "peers"),
     ] {
         let address = kept.flag(flag).replace("http://", "");
-        let held = TcpListener::bind(&address).expect("it is free now");
+        let held = TcpListener::bind(&address).expect("port should be free");
         let ended = kept.refused_with(&[]);
         ended.with(
             1,
-            &["can't listen on ", &address, " in use", "choose another"],
+            &["cannot listen on ", &address, " in use", "choose another"],
         );
         drop((held, name));
     }
@@ -44,7 +44,7 @@ fn a_directory_in_use_stays_with_whoever_has_it() {
         ("--listen-client-urls", &client),
         ("--listen-peer-urls", &peer),
     ]);
-    ended.with(1, &["in use by another", "process", "stop that one"]);
+    ended.with(1, &["in use by another", "process", "stop that process"]);
     kept.answers();
 }
 
@@ -58,12 +58,13 @@ fn a_directory_that_cant_be_written_is_named() {
     copy(&kept.data(), &moved);
     disk.remount("ro");
     let ended = kept.refused_with(&[("--data-dir", &moved.display().to_string())]);
-    let advice = "correct its owner or permissions";
+    let advice = "check its owner and permissions";
     ended.with(1, &[&moved.display().to_string(), "ead-only", advice]);
     kept.is_intact();
 }
 
-/// As with etcd, whose service units often have these flags as they were at the first start, or as the cluster is now.
+/// As in etcd, the initial flags are ignored after the first start, because service units often
+/// keep or update them.
 #[test]
 fn the_data_directory_decides_about_cluster_and_member() {
     let mut kept = Kept::killed();
@@ -87,7 +88,7 @@ fn the_data_directory_decides_about_cluster_and_member() {
         kept.0.kill();
     }
     let (said, data) = (kept.0.said(), kept.data());
-    let decides = format!("{} has the data of member ", data.display());
+    let decides = format!("{} already contains the data of member ", data.display());
     assert_eq!(said.matches(&decides).count(), 7, "{said}");
 }
 
@@ -95,20 +96,20 @@ fn the_data_directory_decides_about_cluster_and_member() {
 fn a_newer_format_is_left_to_the_newer_program() {
     let mut kept = Kept::killed();
     let path = kept.data().join("raft/identity");
-    let old = fs::read(&path).expect("it is there");
+    let old = fs::read(&path).expect("path should exist");
     let mut newer = old.clone();
     newer[8..12].copy_from_slice(&7_u32.to_le_bytes());
-    fs::write(&path, newer).expect("it can be written");
+    fs::write(&path, newer).expect("file should be writable");
     let ended = kept.refused_with(&[]);
     ended.with(
         1,
         &[
             &path.display().to_string(),
             "format version 7",
-            "start the program that wrote it",
+            "use the binary that wrote it",
         ],
     );
-    fs::write(&path, old).expect("it can be written");
+    fs::write(&path, old).expect("file should be writable");
     kept.is_intact();
 }
 
@@ -128,7 +129,7 @@ fn malformed_urls_and_clusters_are_bad_usage() {
             "tcp://a:1",
         ] {
             kept.refused_with(&[(flag, url)])
-                .with(2, &[flag, url, "is not a URL"]);
+                .with(2, &[flag, url, "is not a valid URL"]);
         }
     }
     let new = kept.data().with_extension("new").display().to_string();
@@ -150,29 +151,29 @@ fn malformed_urls_and_clusters_are_bad_usage() {
 fn a_flipped_byte_in_the_log_is_damage() {
     let mut kept = Kept::killed();
     let path = kept.segment();
-    let old = fs::read(&path).expect("it is there");
+    let old = fs::read(&path).expect("path should exist");
     let at = place(&old, value(WRITES / 2).as_bytes());
     let mut flipped = old.clone();
     flipped[at] ^= 1;
-    fs::write(&path, &flipped).expect("it can be written");
+    fs::write(&path, &flipped).expect("file should be writable");
     let ended = kept.refused_with(&[]);
     let file = path.display().to_string();
     ended.with(
         3,
         &[
             &file,
-            "is damaged at byte ",
-            "remove it from its group, move the directory aside and add it anew; otherwise keep all directories",
+            "is corrupt at byte ",
+            "remove it from the cluster, move the directory aside and add it as a new member",
         ],
     );
     let said = offset(&ended.said);
     assert!(said <= at && at - said < 1_000, "{at}: {}", ended.said);
     assert_eq!(
-        fs::read(&path).expect("it is there"),
+        fs::read(&path).expect("path should exist"),
         flipped,
-        "nothing was changed"
+        "the file should be unchanged"
     );
-    fs::write(&path, old).expect("it can be written");
+    fs::write(&path, old).expect("file should be writable");
     kept.is_intact();
 }
 
@@ -180,16 +181,16 @@ fn a_flipped_byte_in_the_log_is_damage() {
 fn a_torn_tail_is_cut() {
     let mut kept = Kept::killed();
     let path = kept.segment();
-    let mut torn = fs::read(&path).expect("it is there");
+    let mut torn = fs::read(&path).expect("path should exist");
     let end = end_of_log(&torn);
     // A crash during a write leaves the first half of a batch.
     let begun = b"RLTB and then not all that was to come".repeat(3);
     torn[end..end + begun.len()].copy_from_slice(&begun);
-    fs::write(&path, torn).expect("it can be written");
+    fs::write(&path, torn).expect("file should be writable");
     kept.is_intact();
     let (path, said) = (path.display(), kept.0.said());
     let cut = format!(
-        "an unfinished write at byte {end} of {path} was cut off; it was never acknowledged"
+        "truncated a torn write at byte {end} of {path}; it was never acknowledged"
     );
     assert!(said.contains(&cut), "no {cut:?} in: {said}");
 }
@@ -198,7 +199,7 @@ fn a_torn_tail_is_cut() {
 fn end_of_log(segment: &[u8]) -> usize {
     let mut end = 64;
     while segment[end..].starts_with(b"RLTB") {
-        let length = segment[end + 24..end + 28].try_into().expect("four bytes");
+        let length = segment[end + 24..end + 28].try_into().expect("slice should have four bytes");
         end += (40 + u32::from_le_bytes(length) as usize).next_multiple_of(8);
     }
     end
@@ -208,10 +209,10 @@ fn end_of_log(segment: &[u8]) -> usize {
 fn a_missing_segment_is_damage() {
     let mut kept = Kept::killed();
     let (path, aside) = (kept.segment(), kept.data().join("aside"));
-    fs::rename(&path, &aside).expect("it can be moved");
+    fs::rename(&path, &aside).expect("rename should succeed");
     let ended = kept.refused_with(&[]);
-    ended.with(3, &[&path.display().to_string(), "is damaged", "missing"]);
-    fs::rename(&aside, &path).expect("it can be moved");
+    ended.with(3, &[&path.display().to_string(), "is corrupt", "missing"]);
+    fs::rename(&aside, &path).expect("rename should succeed");
     kept.is_intact();
 }
 
@@ -224,14 +225,14 @@ fn requests_over_the_limit_are_refused() {
             (8 << 20, "received message larger than max"),
         ] {
             let put = kept.0.kv().await.put(large(bytes)).await;
-            let status = put.expect_err("it is too large");
+            let status = put.expect_err("oversized put should fail");
             assert!(status.message().contains(text), "{status}");
         }
         let large = kept
             .client()
             .get("large", TIMEOUT)
             .await
-            .expect("it answers");
+            .expect("server should respond");
         assert_eq!(large, None);
     });
     kept.answers();
@@ -253,13 +254,13 @@ fn the_greatest_limit_on_requests_is_one_that_holds() {
         calm(three.iter().map(Server::client)).await;
         let mut kv = three[0].kv().await;
         let put = kv.put(large((16 << 20) - 100)).await;
-        put.expect("it is within the limit");
+        put.expect("put within the limit should succeed");
         let request = RangeRequest {
             key: "large".into(),
             ..RangeRequest::default()
         };
         let found = three[1].kv().await.range(request).await;
-        let found = found.expect("it answers").into_inner();
+        let found = found.expect("server should respond").into_inner();
         assert_eq!(found.kvs[0].value.len(), (16 << 20) - 100);
     });
 }
@@ -274,10 +275,10 @@ fn a_log_that_cant_be_written_ends_the_replica() {
     a_log_that_fails_ends_the_replica("pwrite64");
 }
 
-/// The kernel fails a write or a flush of the log, as a failing disk does.
+/// Injects an I/O error into the log's `call` system call, as a failing disk would cause.
 fn a_log_that_fails_ends_the_replica(call: &str) {
     if Command::new("strace").arg("-V").output().is_err() {
-        return skipped("there is no strace");
+        return skipped("strace is not installed");
     }
     let mut kept = Kept::killed();
     // `strace` selects the file by its path. The restart creates the segment.
@@ -292,7 +293,7 @@ fn a_log_that_fails_ends_the_replica(call: &str) {
         .stdin(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("strace starts");
+        .expect("strace should start");
     let acknowledged = block_on(async {
         kept.0.channel().await;
         let client = kept.client();
@@ -302,7 +303,7 @@ fn a_log_that_fails_ends_the_replica(call: &str) {
             .await
         {
             acknowledged += 1;
-            assert!(acknowledged < 1_000, "flushes fail, and it goes on");
+            assert!(acknowledged < 1_000, "writes are still acknowledged although syncs fail");
         }
         acknowledged
     });
@@ -312,7 +313,7 @@ fn a_log_that_fails_ends_the_replica(call: &str) {
     Ended { code, said }.with(1, &["the replica stopped", "Input/output error"]);
     kept.is_intact();
     let more = block_on(async { kept.client().get_all("more/", None).await });
-    let (_, more) = more.expect("it answers");
+    let (_, more) = more.expect("server should respond");
     assert!(
         more.len() >= acknowledged,
         "{} of {acknowledged}",
@@ -321,27 +322,27 @@ fn a_log_that_fails_ends_the_replica(call: &str) {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("it can be made");
-    for entry in fs::read_dir(from).expect("it is a directory") {
-        let entry = entry.expect("it can be read");
+    fs::create_dir_all(to).expect("directory should be created");
+    for entry in fs::read_dir(from).expect("directory should be readable") {
+        let entry = entry.expect("path should be readable");
         let target = to.join(entry.file_name());
         if entry.path().is_dir() {
             copy(&entry.path(), &target);
         } else {
-            fs::copy(entry.path(), target).expect("it can be copied");
+            fs::copy(entry.path(), target).expect("file should be copied");
         }
     }
 }
 
 fn place(bytes: &[u8], of: &[u8]) -> usize {
     let found = bytes.windows(of.len()).position(|part| part == of);
-    found.expect("the log holds what was written")
+    found.expect("log should contain the value")
 }
 
 fn offset(said: &str) -> usize {
     let (_, rest) = said
-        .split_once("is damaged at byte ")
-        .expect("it says where");
+        .split_once("is corrupt at byte ")
+        .expect("message should contain the offset");
     let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
-    digits.parse().expect("it is a number")
+    digits.parse().expect("value should be a number")
 }

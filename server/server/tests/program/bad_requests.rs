@@ -1,5 +1,5 @@
-//! Bad requests to all services. Each is answered as by etcd, and changes nothing. `differential.rs` and `watch.rs` have more of
-//! them about keys and watches.
+//! Invalid requests to all services must get the same responses as from etcd and change nothing.
+//! `differential.rs` and `watch.rs` cover more cases for keys and watches.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn range(key: &'static str, end: &'static str) -> RangeRequest {
     }
 }
 
-/// Tells all bad requests to a store at revision 4, of which 3 is compacted.
+/// Sends all invalid requests to a store at revision 4 that is compacted at revision 3.
 async fn story(channel: Channel) -> Vec<String> {
     let mut told = Told::default();
     let mut kv = KvClient::new(channel.clone());
@@ -131,8 +131,9 @@ async fn queues(channel: Channel, told: &mut Told) {
     told.without_codes = false;
 }
 
-/// etcd answers a change of members before its Raft core knows that the change was applied. The core drops a further change that
-/// arrives in between, and etcd never answers that one. So a linearizable read, which waits for the core, follows each change.
+/// etcd responds to a membership change before its Raft core has marked it as applied, and silently
+/// drops a second change that arrives in between. Each change is therefore followed by a
+/// linearizable read, which waits for the core.
 async fn members(channel: Channel, told: &mut Told) {
     let mut kv = KvClient::new(channel.clone());
     let mut cluster = ClusterClient::new(channel.clone());
@@ -193,7 +194,7 @@ fn bad_requests_are_answered_as_by_etcd() {
     compare(story);
 }
 
-/// etcd 3.5.1 ends with a panic.
+/// etcd 3.5.1 panics on these requests.
 #[test]
 fn an_unknown_order_is_refused() {
     let server = Server::ours();
@@ -205,20 +206,20 @@ fn an_unknown_order_is_refused() {
                 sort_target,
                 ..range("a", "c")
             };
-            let refused = kv.range(read).await.expect_err("there is no such order");
+            let refused = kv.range(read).await.expect_err("invalid sort option should be rejected");
             assert_eq!(refused.message(), "etcdserver: invalid sort option");
         }
     });
 }
 
-/// etcd 3.5.1 takes them; newer ones don't.
+/// etcd 3.5.1 accepts these permissions, but newer versions do not.
 #[test]
 fn a_right_to_no_key_is_refused() {
     let server = Server::ours();
     block_on(async {
         let mut auth = AuthClient::new(server.channel().await);
         let role = AuthRoleAddRequest { name: "r".into() };
-        auth.role_add(role).await.expect("it is new");
+        auth.role_add(role).await.expect("name should be unused");
         for (key, end, is_good) in [
             ("a", "", true),
             ("a", "b", true),
@@ -255,15 +256,15 @@ fn an_expired_token_is_refused() {
             password: "r".into(),
             ..Default::default()
         };
-        auth.user_add(root).await.expect("it is new");
+        auth.user_add(root).await.expect("name should be unused");
         let grant = AuthUserGrantRoleRequest {
             user: "root".into(),
             role: "root".into(),
         };
-        auth.user_grant_role(grant).await.expect("both are there");
+        auth.user_grant_role(grant).await.expect("role should be granted");
         auth.auth_enable(AuthEnableRequest {})
             .await
-            .expect("there is root");
+            .expect("authentication should be enabled");
         let login = AuthenticateRequest {
             name: "root".into(),
             password: "r".into(),
@@ -271,14 +272,14 @@ fn an_expired_token_is_refused() {
         let token = auth
             .authenticate(login)
             .await
-            .expect("it is right")
+            .expect("authentication should succeed")
             .into_inner()
             .token;
         tokio::time::sleep(Duration::from_secs(2)).await;
         let mut read = Request::new(range("a", ""));
-        let token = token.parse().expect("it is text");
+        let token = token.parse().expect("value should be valid metadata");
         read.metadata_mut().insert("token", token);
-        let refused = kv.range(read).await.expect_err("its second is over");
+        let refused = kv.range(read).await.expect_err("token should have expired");
         assert_eq!(refused.code(), Code::Unauthenticated);
         assert_eq!(refused.message(), "etcdserver: invalid auth token");
     });

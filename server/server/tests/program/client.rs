@@ -1,5 +1,4 @@
-//! The output of the program's own commands where it differs from etcdctl's: help texts, and the reason why there is no
-//! answer.
+//! Client output that differs from etcdctl's: help texts and connection errors.
 
 use std::io::Read;
 use std::net::TcpListener;
@@ -34,22 +33,22 @@ fn keys_and_values_are_shown_in_hexadecimal() {
     assert_eq!(shown, "1\n\\x6b\\x65\\x79\n\\xc3\\xbf\n");
 }
 
-/// A leader that is killed answers nothing, or ends the connection.
+/// A killed leader either never responds or closes the connection.
 #[test]
 fn a_change_of_members_without_an_answer_is_in_doubt() {
     for hangs_up in [false, true] {
-        let server = TcpListener::bind("127.0.0.1:0").expect("there are free ports");
-        let address = server.local_addr().expect("it is bound").to_string();
+        let server = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+        let address = server.local_addr().expect("listener should have an address").to_string();
         let asked = std::thread::spawn(move || {
-            let (mut client, _) = server.accept().expect("somebody comes");
-            client.read_exact(&mut [0; 100]).expect("it asks");
+            let (mut client, _) = server.accept().expect("client should connect");
+            client.read_exact(&mut [0; 100]).expect("client should send a request");
             (!hangs_up).then_some(client)
         });
         let asks = ["--endpoints", &address, "--command-timeout=1s"];
         let add = ["member", "add", "x", "--peer-urls=http://h:1"];
         let said = text(&ctl(&[&asks[..], &add].concat()).stderr);
-        drop(asked.join().expect("it was asked"));
-        for doubt in ["it may or may not have been done", "`member list` tells"] {
+        drop(asked.join().expect("server thread should not panic"));
+        for doubt in ["the outcome is unknown", "check with `member list`"] {
             assert!(said.contains(doubt), "{said}");
         }
     }
@@ -57,25 +56,25 @@ fn a_change_of_members_without_an_answer_is_in_doubt() {
 
 #[test]
 fn only_a_write_without_an_answer_is_in_doubt() {
-    let silent = TcpListener::bind("127.0.0.1:0").expect("there are free ports");
-    let address = silent.local_addr().expect("it is bound").to_string();
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+    let address = silent.local_addr().expect("listener should have an address").to_string();
     let asked = ["--endpoints", &address, "--command-timeout=200ms"];
     let get = ctl(&[&asked[..], &["get", "key"]].concat());
     let put = ctl(&[&asked[..], &["put", "key", "x"]].concat());
     let (get, put) = (text(&get.stderr), text(&put.stderr));
-    assert!(get.contains("no answer in time"), "{get}");
-    assert!(!get.contains("may or may not"), "{get}");
-    assert!(put.contains("may or may not have been done"), "{put}");
+    assert!(get.contains("request timed out"), "{get}");
+    assert!(!get.contains("the outcome is unknown"), "{get}");
+    assert!(put.contains("the outcome is unknown"), "{put}");
 }
 
-/// A server that is just starting or ending accepts connections, too.
+/// A server that is starting or shutting down also accepts connections.
 #[test]
 fn a_read_goes_to_another_server_when_its_connection_breaks() {
-    let breaks = TcpListener::bind("127.0.0.1:0").expect("there are free ports");
-    let address = breaks.local_addr().expect("it is bound");
+    let breaks = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+    let address = breaks.local_addr().expect("listener should have an address");
     std::thread::spawn(move || {
         for mut client in breaks.incoming().flatten() {
-            // If the client is gone already, its connection has ended, too.
+            // Ignore errors, because the connection is closed either way.
             drop(client.read_exact(&mut [0; 100]));
         }
     });

@@ -60,7 +60,7 @@ pub async fn leader(servers: &[Server]) -> usize {
                 }
             }
         }
-        assert!(start.elapsed() < TIMEOUT, "nobody leads");
+        assert!(start.elapsed() < TIMEOUT, "no leader was elected");
     }
 }
 
@@ -101,7 +101,7 @@ fn the_raft_index_in_the_status_is_what_is_committed() {
     block_on(async {
         let mut servers = Server::three();
         put(&servers, 0, "key").await;
-        // With long election timeouts, the leader stays in power without the others.
+        // With a long election timeout, the leader does not step down without its followers.
         calm(servers.iter().map(Server::client)).await;
         let alone = leader(&servers).await;
         let others = servers.iter_mut().enumerate();
@@ -110,9 +110,9 @@ fn the_raft_index_in_the_status_is_what_is_committed() {
             .for_each(|(_, server)| server.kill());
         let unconfirmed = put(&servers, alone, "lonely");
         let confirmed = tokio::time::timeout(Duration::from_secs(1), unconfirmed).await;
-        confirmed.expect_err("there is no majority");
+        confirmed.expect_err("write should not commit without a quorum");
         let mut client = MaintenanceClient::new(servers[alone].channel().await);
-        let status = client.status(StatusRequest {}).await.expect("it answers");
+        let status = client.status(StatusRequest {}).await.expect("server should respond");
         let status = status.into_inner();
         assert_eq!(status.raft_index, status.raft_applied_index);
     });
@@ -126,7 +126,7 @@ fn a_straggler_catches_up_with_writes_made_while_it_was_away() {
         put(&servers, 0, "first").await;
         let away = (leader(&servers).await + 1) % 3;
         servers[away].kill();
-        // The store's thread flushes at once when 16 MiB are waiting.
+        // The store flushes as soon as 16 MiB are pending.
         let value = Bytes::from(vec![b'x'; 1 << 20]);
         for number in 0..40 {
             let key = format!("key{number}");
@@ -149,7 +149,7 @@ fn a_replica_listens_on_all_its_peer_urls() {
     block_on(count(&server));
     let heard = [first, second].map(|url| {
         let address = url.trim_start_matches("http://");
-        little_raft::internals::who_listens(address, TIMEOUT, None).expect("it answers")
+        little_raft::internals::who_listens(address, TIMEOUT, None).expect("server should respond")
     });
     assert_eq!(heard[0], heard[1]);
 }

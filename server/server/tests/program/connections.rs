@@ -1,5 +1,5 @@
-//! More connections than the limit on open files allows: anonymous clients make way, and the replica can always open files for its
-//! log.
+//! With more connections than the open file limit allows, unauthenticated clients are evicted and
+//! the replica can still open its log files.
 
 #[allow(dead_code)] // shared with another test
 #[path = "../chaos/random.rs"]
@@ -23,12 +23,12 @@ use crate::common::Server;
 use crate::hostile::HTTP_2;
 
 const FILES: usize = 200;
-/// More connections than there can be open files, and few enough that the system queues the rest.
+/// More than the open file limit, but few enough for the rest to fit in the listen backlog.
 const FLOOD: usize = FILES + 20;
 
 #[cfg(target_os = "linux")]
 const SILENT: usize = 10_000;
-/// The bytes that a silent connection may take.
+/// The memory budget for an idle connection, in bytes.
 #[cfg(target_os = "linux")]
 const SILENT_BYTES: u64 = 16 << 10;
 
@@ -38,7 +38,7 @@ async fn put(kv: &mut KvClient<Channel>, key: String) {
         value: Bytes::from(vec![b'x'; 100 << 10]),
         ..PutRequest::default()
     };
-    kv.put(request).await.expect("it is put in spite of them");
+    kv.put(request).await.expect("put should succeed despite other connections");
 }
 
 #[test]
@@ -50,8 +50,8 @@ fn a_flood_of_half_sent_connections_stops_neither_the_replica_nor_its_clients() 
         put(&mut kv, "first".into()).await;
         let half_sent: Vec<TcpStream> = (0..FLOOD)
             .map(|_| {
-                let mut stream = TcpStream::connect(&address).expect("the system queues it");
-                stream.write_all(b"GET /hea").expect("it is sent");
+                let mut stream = TcpStream::connect(&address).expect("connection should be queued");
+                stream.write_all(b"GET /hea").expect("request should be sent");
                 stream
             })
             .collect();
@@ -59,24 +59,24 @@ fn a_flood_of_half_sent_connections_stops_neither_the_replica_nor_its_clients() 
         for number in 0..30 {
             put(&mut kv, format!("key{number}")).await;
         }
-        let segments = fs::read_dir(server.folder.0.join("data/raft")).expect("it is there");
-        let names = segments.map(|entry| entry.expect("it can be read").file_name());
+        let segments = fs::read_dir(server.folder.0.join("data/raft")).expect("path should exist");
+        let names = segments.map(|entry| entry.expect("path should be readable").file_name());
         let segments = names.filter(|name| name.to_string_lossy().ends_with(".log"));
-        assert!(segments.count() > 2, "the log grew");
-        // A new client takes the place of one of them.
+        assert!(segments.count() > 2, "the log should have grown");
+        // A new client evicts one of them.
         let served = async { put(&mut server.kv().await, "late".into()).await };
         let served = tokio::time::timeout(Duration::from_secs(20), served).await;
-        served.expect("it needn't wait until they have been silent for too long");
+        served.expect("new client should not wait for the idle timeout");
         put(&mut kv, "last".into()).await;
         drop(half_sent);
     });
-    let ended = server.child.try_wait().expect("it can be asked");
-    assert_eq!(ended, None, "it runs on");
-    let warning = "more clients have to wait";
+    let ended = server.child.try_wait().expect("failed to poll the process");
+    assert_eq!(ended, None, "the server should still be running");
+    let warning = "new clients must wait";
     crate::ctl::until(warning, || server.said().contains(warning));
 }
 
-/// The server and this test may open as many files.
+/// The server inherits this test's open file limit.
 #[cfg(target_os = "linux")]
 #[test]
 fn ten_thousand_silent_connections_take_little_memory_and_hold_up_nobody() {
@@ -85,8 +85,8 @@ fn ten_thousand_silent_connections_take_little_memory_and_hold_up_nobody() {
         current: maximum,
         maximum,
     };
-    setrlimit(Resource::Nofile, limit).expect("it is allowed");
-    // The server accepts half as many clients as it may open files.
+    setrlimit(Resource::Nofile, limit).expect("raising the soft limit should be allowed");
+    // The server limits clients to half of its open file limit.
     let places = maximum.map_or(SILENT, |files| files as usize / 2 - 100);
     let server = Server::ours();
     let address = server.client_url.replace("http://", "");
@@ -94,29 +94,30 @@ fn ten_thousand_silent_connections_take_little_memory_and_hold_up_nobody() {
         let mut kv = server.kv().await;
         put(&mut kv, "first".into()).await;
         let before = server.memory();
-        let connect = |_| TcpStream::connect(&address).expect("there is a place");
+        let connect = |_| TcpStream::connect(&address).expect("connection should succeed");
         let silent: Vec<TcpStream> = (0..SILENT.min(places)).map(connect).collect();
-        // The server takes them in the order in which they came, so it has all.
+        // The server accepts connections in order, so it has now accepted all of them.
         put(&mut server.kv().await, "late".into()).await;
         let more = server.memory().saturating_sub(before);
-        println!("{} connections: {} KiB more", silent.len(), more >> 10);
+        println!("{} connections: {} KiB of additional memory", silent.len(), more >> 10);
         assert!(more < silent.len() as u64 * SILENT_BYTES, "{more}");
     });
 }
 
-/// The log needs another file from time to time. A lack of them is not called a full database.
+/// The log regularly needs a new file. Running out of file descriptors must not be reported as a
+/// full database.
 #[cfg(target_os = "linux")]
 #[test]
 fn too_many_open_files_are_named_and_writes_go_on_afterwards() {
     let server = Server::ours();
-    let id = i32::try_from(server.child.id()).expect("it is one");
+    let id = i32::try_from(server.child.id()).expect("process ID should fit in an i32");
     let may_open = |files| {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let limit = Rlimit {
             current: files,
             maximum,
         };
-        prlimit(Pid::from_raw(id), Resource::Nofile, limit).expect("it is our child")
+        prlimit(Pid::from_raw(id), Resource::Nofile, limit).expect("prlimit should succeed on a child")
     };
     block_on(async {
         let mut kv = server.kv().await;
@@ -156,39 +157,39 @@ fn a_replica_takes_as_many_files_as_the_system_allows() {
     let server = Server::ours_with_files(FILES);
     block_on(server.channel());
     let limits = fs::read_to_string(format!("/proc/{}/limits", server.child.id()));
-    let limits = limits.expect("it runs");
+    let limits = limits.expect("process should be running");
     let files = limits.lines().find(|line| line.contains("open files"));
-    let files: Vec<&str> = files.expect("it is listed").split_whitespace().collect();
-    assert_eq!(files[3..5], ["200", "200"], "soft and hard");
+    let files: Vec<&str> = files.expect("field should be present").split_whitespace().collect();
+    assert_eq!(files[3..5], ["200", "200"], "soft and hard limits");
 }
 
-/// The kinds of frames that a request and the end of a connection begin with.
+/// HTTP/2 frame types.
 const HEADERS: u8 = 1;
 const GOAWAY: u8 = 7;
 
-/// Returns a short frame of the first request, which it ends.
+/// Returns a short frame that ends stream 1.
 fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
     let header = [0, 0, payload.len() as u8, kind, 5, 0, 0, 0, 1];
     [&header[..], payload].concat()
 }
 
-/// Reads the next frame, and returns its kind and its request.
+/// Reads the next frame and returns its type and stream ID.
 fn read_frame(stream: &mut TcpStream) -> (u8, u8) {
     let mut header = [0; 9];
-    stream.read_exact(&mut header).expect("it answers");
+    stream.read_exact(&mut header).expect("server should respond");
     let [_, middle, low, kind, _, _, _, _, request] = header;
     let mut payload = vec![0; usize::from(u16::from_be_bytes([middle, low]))];
-    stream.read_exact(&mut payload).expect("it answers");
+    stream.read_exact(&mut payload).expect("server should respond");
     (kind, request)
 }
 
-/// etcdctl 3.4 does, and the official client 3.5.0.
+/// etcdctl 3.4 and the official client 3.5.0 do this.
 #[test]
 fn a_client_may_call_the_server_by_a_whole_url() {
     let server = Server::ours();
     block_on(server.channel());
     let mut stream = TcpStream::connect(server.client_url.replace("http://", ""));
-    let stream = stream.as_mut().expect("it listens");
+    let stream = stream.as_mut().expect("server should accept connections");
     let name = server.client_url.as_bytes();
     let request = [
         &b"\x82\x86\x44\x08/version\x41"[..],
@@ -197,16 +198,16 @@ fn a_client_may_call_the_server_by_a_whole_url() {
     ]
     .concat();
     let sent = [HTTP_2, &frame(HEADERS, &request)].concat();
-    stream.write_all(&sent).expect("it is sent");
+    stream.write_all(&sent).expect("request should be sent");
     let answer_kind = loop {
         if let (kind, 1) = read_frame(stream) {
             break kind;
         }
     };
-    assert_eq!(answer_kind, HEADERS, "it is no refusal");
+    assert_eq!(answer_kind, HEADERS, "the request should not be reset");
 }
 
-/// Each deadline is a header of its own. They fill the table that both sides of an HTTP/2 connection keep.
+/// Each deadline is a distinct header, so together they fill the connection's HPACK table.
 #[test]
 fn a_connection_lasts_for_a_thousand_calls_with_different_deadlines() {
     let server = Server::ours();
@@ -219,7 +220,7 @@ fn a_connection_lasts_for_a_thousand_calls_with_different_deadlines() {
             });
             request.set_timeout(Duration::from_millis(100_000 + number));
             let answer = kv.range(request).await;
-            answer.unwrap_or_else(|status| panic!("call {number}: {status}"));
+            answer.unwrap_or_else(|status| panic!("request {number}: {status}"));
         }
     });
 }
@@ -229,18 +230,18 @@ fn garbage_in_frames_ends_its_own_connection_only() {
     let server = Server::ours();
     let address = server.client_url.replace("http://", "");
     let send = |frames: &[u8]| {
-        let mut stream = TcpStream::connect(&address).expect("it listens");
+        let mut stream = TcpStream::connect(&address).expect("server should accept connections");
         let wait = stream.set_read_timeout(Some(bound::BOUND));
-        wait.expect("it can be set");
-        stream.write_all(HTTP_2).expect("it is sent");
-        // The server may have closed it before all was sent.
+        wait.expect("timeout should be set");
+        stream.write_all(HTTP_2).expect("request should be sent");
+        // The server may close the connection before everything is sent.
         let _ = stream.write_all(frames);
         stream
     };
     block_on(async {
         let mut kv = server.kv().await;
         put(&mut kv, "before".into()).await;
-        // No field has the number 0.
+        // HPACK index 0 is invalid.
         let mut stream = send(&frame(HEADERS, b"\x80"));
         while read_frame(&mut stream).0 != GOAWAY {}
         let mut random = Random::new(1);

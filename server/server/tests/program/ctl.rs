@@ -1,4 +1,4 @@
-//! The program's client commands, shared by the tests in this folder.
+//! Helpers for running the client commands.
 
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ pub fn text(bytes: &[u8]) -> String {
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < TIMEOUT, "waited in vain for {what}");
+        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -31,7 +31,7 @@ pub fn soon(endpoints: &str, args: &[&str]) -> String {
         said = output.status.success().then(|| text(&output.stdout));
         said.is_some()
     });
-    said.expect("waited for")
+    said.expect("wait should have set a value")
 }
 
 /// Returns the rows of `member list`.
@@ -50,6 +50,6 @@ pub fn after<'a>(text: &'a str, label: &str) -> &'a str {
 pub fn revision(endpoint: &str) -> i64 {
     let shown = soon(endpoint, &["get", "key0", "--write-out=json"]);
     let number = after(&shown, "\"revision\":");
-    let number = number.split([',', '}']).next().expect("a number");
-    number.trim_matches('"').parse().expect("a number")
+    let number = number.split([',', '}']).next().expect("value should be a number");
+    number.trim_matches('"').parse().expect("value should be a number")
 }

@@ -20,7 +20,7 @@ fn demo(flags: &[&str]) -> Command {
     command
 }
 
-/// A demo whose output goes to a pipe. It is killed when this value is dropped.
+/// A running demo whose output is captured. It is killed on drop.
 struct Demo {
     process: Child,
     lines: Receiver<String>,
@@ -31,18 +31,18 @@ impl Demo {
         let mut process = demo(flags)
             .stdout(Stdio::piped())
             .spawn()
-            .expect("the program starts");
-        let story = process.stdout.take().expect("it is piped");
+            .expect("process should start");
+        let story = process.stdout.take().expect("stream should be piped");
         Self::told_by(process, story)
     }
 
-    /// Starts the demo in a terminal. The file is the other end, to send key presses.
+    /// Starts the demo in a pseudoterminal, and returns the file for sending key presses.
     fn start_in_terminal() -> (Self, File) {
         let (keyboard, terminal) = terminal();
         let mut demo = demo(&[]);
-        demo.stdin(terminal.try_clone().expect("it is shared"));
-        let process = demo.stdout(terminal).spawn().expect("the program starts");
-        let screen = keyboard.try_clone().expect("it is shared");
+        demo.stdin(terminal.try_clone().expect("terminal should be cloned"));
+        let process = demo.stdout(terminal).spawn().expect("process should start");
+        let screen = keyboard.try_clone().expect("terminal should be cloned");
         (Self::told_by(process, screen), keyboard)
     }
 
@@ -55,7 +55,7 @@ impl Demo {
         Self { process, lines }
     }
 
-    /// Returns the output up to a line with this text.
+    /// Waits for a line that contains `text`, and returns the output up to it.
     fn tells(&self, text: &str) -> String {
         let begun = Instant::now();
         let mut told = String::new();
@@ -63,7 +63,7 @@ impl Demo {
             let left = TIMEOUT.saturating_sub(begun.elapsed());
             match self.lines.recv_timeout(left) {
                 Ok(line) => told = told + &line + "\n",
-                Err(error) => panic!("waited for {text:?}: {error}; it told: {told}"),
+                Err(error) => panic!("waiting for {text:?}: {error}; output: {told}"),
             }
         }
         told
@@ -71,11 +71,11 @@ impl Demo {
 
     fn ended(&mut self) -> ExitStatus {
         let mut status = None;
-        wait_until("the demo ends", || {
-            status = self.process.try_wait().expect("it can be waited for");
+        wait_until("the demo exits", || {
+            status = self.process.try_wait().expect("failed to wait for the process");
             status.is_some()
         });
-        status.expect("waited for")
+        status.expect("wait should have set a value")
     }
 }
 
@@ -92,10 +92,10 @@ fn the_tour_holds_and_says_so() {
     let story = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{story}");
     let figures: serde_json::Value =
-        serde_json::from_slice(&output.stdout).expect("one JSON object and nothing else");
+        serde_json::from_slice(&output.stdout).expect("stdout should be a single JSON object");
     assert_eq!(figures["ok"], true, "{figures}\n{story}");
     assert_eq!(figures["lost"], 0);
-    let number = |name: &str| figures[name].as_f64().expect("it is a number");
+    let number = |name: &str| figures[name].as_f64().expect("value should be a number");
     assert!(number("acknowledged") > 0.0);
     assert!(number("writes") >= number("acknowledged"));
     assert!(number("linearizable_reads") > 0.0);
@@ -119,12 +119,12 @@ fn children_end_with_a_demo_that_is_killed() {
     demo.tells("2. Write");
     let children = children(&demo.process);
     assert_eq!(children.len(), 3);
-    // A paused replica can't notice by itself that the demo has ended.
-    kill_process(children[0], Signal::STOP).expect("it runs");
-    wait_until("it is paused", || {
+    // A paused replica cannot notice that the demo has exited.
+    kill_process(children[0], Signal::STOP).expect("process should be running");
+    wait_until("the replica is paused", || {
         state(children[0]).as_deref() == Some("T")
     });
-    demo.process.kill().expect("it runs");
+    demo.process.kill().expect("process should be running");
     demo.ended();
     wait_until("no child outlives the demo", || {
         !children.iter().any(|pid| lives(*pid))
@@ -138,7 +138,7 @@ fn a_signal_ends_it_in_order() {
     let told = demo.tells("2. Write");
     let (children, folder) = (children(&demo.process), folder_in(&told));
     assert!(folder.exists());
-    kill_process(Pid::from_child(&demo.process), Signal::TERM).expect("it runs");
+    kill_process(Pid::from_child(&demo.process), Signal::TERM).expect("process should be running");
     assert_eq!(demo.ended().code(), Some(130));
     assert!(children.iter().all(|pid| !lives(*pid)));
     assert!(!folder.exists(), "{} is left behind", folder.display());
@@ -150,17 +150,17 @@ fn in_a_terminal_it_stays_and_keys_break_and_mend_replicas() {
     demo.tells("q quits");
     for (keys, told) in [
         ("k1", "Replica 1 was killed"),
-        ("r1", "Replica 1 was started again"),
+        ("r1", "Replica 1 was restarted"),
         ("p2", "Replica 2 was paused"),
-        ("c2", "Replica 2 continues"),
+        ("c2", "Replica 2 was resumed"),
     ] {
         keyboard
             .write_all(keys.as_bytes())
-            .expect("they are pressed");
+            .expect("key presses should be sent");
         demo.tells(told);
     }
     let children = children(&demo.process);
-    keyboard.write_all(b"q").expect("it is pressed");
+    keyboard.write_all(b"q").expect("key presses should be sent");
     assert!(demo.ended().success());
     assert!(children.iter().all(|pid| !lives(*pid)));
 }
@@ -168,29 +168,29 @@ fn in_a_terminal_it_stays_and_keys_break_and_mend_replicas() {
 #[test]
 fn a_folder_that_cant_be_used_is_named() {
     let file = std::env::temp_dir().join(format!("little-raft-demo-file-{}", std::process::id()));
-    fs::write(&file, "in the way").expect("it can be written");
+    fs::write(&file, "in the way").expect("file should be writable");
     let output = output(&mut demo(&["--dir", &file.display().to_string()]));
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
-        stderr.contains(&format!("can't use {}", file.display())),
+        stderr.contains(&format!("cannot use {}", file.display())),
         "{stderr}"
     );
-    assert!(stderr.contains("choose another with --dir"), "{stderr}");
+    assert!(stderr.contains("use --dir to specify a different one"), "{stderr}");
     assert_eq!(output.status.code(), Some(1));
     drop(fs::remove_file(file));
 }
 
-/// Returns the demo's folder, which the line of the first replica names.
+/// Extracts the demo's directory from the line that describes the first replica.
 fn folder_in(story: &str) -> PathBuf {
     let line = story.lines().find(|line| line.starts_with("  1  http://"));
     let data = line.and_then(|line| line.split_whitespace().last());
-    let data = PathBuf::from(data.expect("the demo says where the data is"));
-    data.parent().expect("it is in the demo's folder").into()
+    let data = PathBuf::from(data.expect("output should contain the data directory"));
+    data.parent().expect("data directory should have a parent").into()
 }
 
 fn children(of: &Child) -> Vec<Pid> {
     let parent = of.id().to_string();
-    let processes = fs::read_dir("/proc").expect("there is /proc");
+    let processes = fs::read_dir("/proc").expect("/proc should be readable");
     processes
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
         .filter(|pid: &i32| stat(*pid).is_some_and(|fields| fields[1] == parent))
@@ -201,7 +201,7 @@ fn children(of: &Child) -> Vec<Pid> {
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < TIMEOUT, "waited in vain: {what}");
+        assert!(begun.elapsed() < TIMEOUT, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

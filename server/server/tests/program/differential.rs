@@ -1,8 +1,8 @@
-//! Sends the same script to a real etcd and to our server. The answers must be equal, except for ids and terms. Random requests
-//! are in `random_stories`.
+//! Sends the same script to a real etcd and to our server. The responses must be equal, except for
+//! IDs and terms. Random requests are tested in `random_stories`.
 //!
-//! `LITTLE_RAFT_ETCD` is the path of etcd's binary (`.ci/install-etcd` prints it). Without it the test is skipped with
-//! a message.
+//! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as printed by `.ci/install-etcd`. The tests are
+//! skipped if it is not set.
 
 use std::path::Path;
 
@@ -87,7 +87,7 @@ fn blank_all(responses: &mut [ResponseOp]) {
 /// Runs the steps on both servers and lists every difference.
 fn compare(name: &str, steps: Vec<Step>) {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let (etcd, ours) = (Server::etcd(Path::new(&etcd)), Server::ours());
     let differences = bound::block_on(async {
@@ -217,7 +217,8 @@ fn puts_and_ranges() {
             }));
         }
     }
-    // Unknown sort orders and targets are left out: etcd 3.5.1 panics on them, and later versions refuse them.
+    // Skip unknown sort orders and targets: etcd 3.5.1 panics on them, and later versions reject
+    // them.
     for sort_order in 0..3 {
         for sort_target in 0..5 {
             for limit in [-1, 0, 1, 2, 100] {

@@ -1,4 +1,4 @@
-//! The state of the data directory after a refused start, and the error messages about it.
+//! The error messages and the state of the data directory after a failed start.
 
 use std::fs::{self, Permissions};
 use std::net::TcpListener;
@@ -13,16 +13,16 @@ use crate::common::free_port;
 use crate::ctl::{self, soon};
 use crate::kept::{Ended, Kept, PROGRAM};
 
-/// Otherwise the directory would be bound to members that never existed.
+/// A leftover directory would be tied to members that never existed.
 #[test]
 fn a_port_in_use_leaves_no_directory_and_another_address_is_taken() {
     for flag in ["--listen-client-urls", "--listen-peer-urls"] {
         let mut kept = Kept::killed();
-        fs::remove_dir_all(kept.data()).expect("it is there");
+        fs::remove_dir_all(kept.data()).expect("path should exist");
         let address = kept.flag(flag).replace("http://", "");
-        let held = TcpListener::bind(&address).expect("it is free now");
+        let held = TcpListener::bind(&address).expect("port should be free");
         kept.refused_with(&[]).with(1, &[&address, " in use", flag]);
-        assert!(!kept.data().exists(), "{flag}: nothing is left behind");
+        assert!(!kept.data().exists(), "{flag}: the directory should not exist");
         let other = format!("http://127.0.0.1:{}", free_port());
         let initial_member = format!("default={other}");
         kept.0.set_flag("--listen-peer-urls", &other);
@@ -34,19 +34,20 @@ fn a_port_in_use_leaves_no_directory_and_another_address_is_taken() {
     }
 }
 
-/// The server is killed at various moments of its first start. A half-created store does not count as damage.
+/// Kills the server at various points during its first start. A partially created store must not be
+/// reported as corrupt.
 #[test]
 fn who_is_killed_while_it_begins_begins_anew() {
     let mut kept = Kept::killed();
     for moment in 0..30 {
-        fs::remove_dir_all(kept.data()).expect("it is there");
+        fs::remove_dir_all(kept.data()).expect("path should exist");
         let mut command = Command::new(PROGRAM);
         command.args(kept.0.args()).stderr(Stdio::null());
-        let mut begins = command.spawn().expect("the program starts");
+        let mut begins = command.spawn().expect("process should start");
         until_there(&kept.data());
         thread::sleep(Duration::from_millis(moment) / 2);
-        begins.kill().expect("it runs");
-        begins.wait().expect("it has ended");
+        begins.kill().expect("process should be running");
+        begins.wait().expect("failed to wait for the process");
         kept.0.restart();
         soon(&kept.0.client_url, &["put", "key", "x"]);
         kept.0.kill();
@@ -61,7 +62,7 @@ fn until_there(path: &Path) {
     }
 }
 
-/// Each limit ends the start at another place.
+/// Each limit makes startup fail at a different point.
 #[test]
 fn too_few_open_files_at_the_start_are_not_blamed_on_disk_or_port() {
     let mut kept = Kept::killed();
@@ -80,23 +81,23 @@ fn too_few_open_files_at_the_start_are_not_blamed_on_disk_or_port() {
     kept.is_intact();
 }
 
-/// etcd's data is not hidden behind an empty cluster.
+/// Starting an empty cluster there would hide etcd's data.
 #[test]
 fn a_directory_of_etcd_is_left_alone() {
     let kept = Kept::killed();
     let etcds = kept.0.folder.0.join("etcds");
-    fs::create_dir_all(etcds.join("member/snap")).expect("it can be made");
+    fs::create_dir_all(etcds.join("member/snap")).expect("directory should be created");
     let refused = kept.refused_with(&[("--data-dir", &etcds.display().to_string())]);
-    refused.with(1, &["holds data of etcd", "name another --data-dir"]);
-    assert_eq!(fs::read_dir(&etcds).expect("it is there").count(), 1);
+    refused.with(1, &["contains etcd data", "use another --data-dir"]);
+    assert_eq!(fs::read_dir(&etcds).expect("path should exist").count(), 1);
 }
 
-/// The advice is the same for each part of the directory.
+/// The hint is the same for every part of the directory.
 #[test]
 fn a_directory_of_another_owner_is_named_with_what_to_do() {
     let mut kept = Kept::killed();
     let (data, closed) = (kept.data(), kept.0.folder.0.join("closed"));
-    fs::create_dir(&closed).expect("it can be made");
+    fs::create_dir(&closed).expect("directory should be created");
     let parts = [
         (data.join("store.redb"), 0o400, &data),
         (data.join("raft/lock"), 0o400, &data),
@@ -105,14 +106,14 @@ fn a_directory_of_another_owner_is_named_with_what_to_do() {
         (closed.clone(), 0o500, &closed.join("new")),
     ];
     for (part, mode, data) in parts {
-        let before = fs::metadata(&part).expect("it is there").permissions();
-        fs::set_permissions(&part, Permissions::from_mode(mode)).expect("it is ours");
+        let before = fs::metadata(&part).expect("path should exist").permissions();
+        fs::set_permissions(&part, Permissions::from_mode(mode)).expect("permissions should be changed");
         let data = data.display().to_string();
         let refused = run_unprivileged(&kept.args_with(&[("--data-dir", &data)]));
-        fs::set_permissions(&part, before).expect("it is ours");
+        fs::set_permissions(&part, before).expect("permissions should be changed");
         let (part, advice) = (
             part.display().to_string(),
-            "correct its owner or permissions",
+            "check its owner and permissions",
         );
         refused.with(1, &[&part, "Permission denied", advice]);
     }

@@ -1,4 +1,4 @@
-//! Requests that web pages can make a browser send, and the flags that restrict requests.
+//! Requests that a web page can make a browser send, and the flags that restrict them.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -14,24 +14,24 @@ use crate::common::{Server, free_port};
 use crate::ctl::{ctl, soon, text, until};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
-/// A message of gRPC that puts the key `k`.
+/// A gRPC message that puts the key `k`.
 const PUT_MESSAGE: &str = "\0\0\0\0\x03\x0a\x01k";
 const PUT_JSON: &str = r#"{"key":"aw=="}"#;
 const LOCAL: &str = "Host: localhost";
 const FRIEND: &str = "http://friend.example:8000";
 
-/// Sends a request of HTTP/1.1, and returns the answer in small letters.
+/// Sends an HTTP/1.1 request and returns the response in lowercase.
 fn ask(address: &str, line: &str, headers: &[&str], body: &str) -> String {
     until("the port", || TcpStream::connect(address).is_ok());
-    let mut stream = TcpStream::connect(address).expect("the server listens");
-    stream.set_read_timeout(Some(BOUND)).expect("it can be set");
+    let mut stream = TcpStream::connect(address).expect("server should accept connections");
+    stream.set_read_timeout(Some(BOUND)).expect("timeout should be set");
     let (headers, length) = (headers.join("\r\n"), body.len());
     let request = format!(
         "{line} HTTP/1.1\r\n{headers}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
     );
-    stream.write_all(request.as_bytes()).expect("it is sent");
+    stream.write_all(request.as_bytes()).expect("request should be sent");
     let mut answer = Vec::new();
-    // A server that hasn't read the body may reset the connection after its answer.
+    // A server that has not read the body may reset the connection after responding.
     drop(stream.read_to_end(&mut answer));
     text(&answer).to_lowercase()
 }
@@ -40,7 +40,7 @@ fn code(answer: &str) -> &str {
     answer.split(' ').nth(1).unwrap_or(answer)
 }
 
-/// Puts a key by HTTP/2 with these headers.
+/// Puts a key over HTTP/2 with the given headers.
 fn put_by_http2(server: &Server, headers: &[(&str, &str)]) -> StatusCode {
     let mut request = Request::post(format!("{}{PUT}", server.client_url));
     for (name, value) in headers {
@@ -50,9 +50,9 @@ fn put_by_http2(server: &Server, headers: &[(&str, &str)]) -> StatusCode {
     block_on(async {
         let mut channel = server.channel().await;
         let ready = std::future::poll_fn(|context| channel.poll_ready(context));
-        ready.await.expect("it is connected");
-        let answer = channel.call(request.expect("it is a request")).await;
-        answer.expect("it is answered").status()
+        ready.await.expect("channel should be ready");
+        let answer = channel.call(request.expect("request should be valid")).await;
+        answer.expect("request should succeed").status()
     })
 }
 
@@ -98,7 +98,7 @@ fn a_web_page_gets_in_only_if_it_is_named() {
         for headers in [
             [LOCAL, "Origin: http://evil.example"],
             [LOCAL, "Origin: null"],
-            // The page has given its own name the server's address.
+            // DNS rebinding: the attacker's name resolves to the server's address.
             ["Host: evil.example", "Origin: http://evil.example"],
         ] {
             assert_eq!(code(&put(server, &headers)), "403", "{headers:?}");
@@ -123,7 +123,7 @@ fn restrictions_are_answered_as_by_etcd() {
     let evil = "Host: evil.example";
     let check = |start: &dyn Fn(&[&str]) -> Server| {
         let (restricted, open) = (start(&restricting), start(&open));
-        assert!(!has_key(&restricted) && !has_key(&open), "gRPC is free");
+        assert!(!has_key(&restricted) && !has_key(&open), "gRPC should be unrestricted");
         for (server, line, headers, expected, reader) in [
             (&restricted, "GET /version", &[LOCAL][..], "200", None),
             (&restricted, "GET /version", &["Host: [::1]:1"], "200", None),
@@ -151,7 +151,7 @@ fn restrictions_are_answered_as_by_etcd() {
     check(&Server::ours_with);
     match std::env::var_os("LITTLE_RAFT_ETCD") {
         Some(etcd) => check(&|flags| Server::etcd_with(Path::new(&etcd), flags)),
-        None => skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one"),
+        None => skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path"),
     }
 }
 
@@ -215,15 +215,15 @@ fn a_witness_restricts_its_ports_as_other_members_do() {
 #[test]
 fn the_limits_of_calls_and_of_learners_count() {
     let server = started(&["--max-concurrent-streams=7", "--max-learners=0"]);
-    let mut stream = TcpStream::connect(server.address()).expect("the server listens");
-    stream.set_read_timeout(Some(BOUND)).expect("it can be set");
+    let mut stream = TcpStream::connect(server.address()).expect("server should accept connections");
+    stream.set_read_timeout(Some(BOUND)).expect("timeout should be set");
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-    stream.write_all(preface).expect("it is sent");
+    stream.write_all(preface).expect("request should be sent");
     let mut head = [0; 9];
-    stream.read_exact(&mut head).expect("its settings come");
+    stream.read_exact(&mut head).expect("SETTINGS frame should arrive");
     let mut settings = vec![0; head[2].into()];
-    stream.read_exact(&mut settings).expect("its settings come");
-    // MAX_CONCURRENT_STREAMS has the number 3.
+    stream.read_exact(&mut settings).expect("SETTINGS frame should arrive");
+    // SETTINGS_MAX_CONCURRENT_STREAMS has the identifier 3.
     assert!(settings.chunks(6).any(|setting| setting == [0, 3, 0, 0, 0, 7]));
 
     let add = [

@@ -1,4 +1,5 @@
-//! `docs/reference/etcd-compatibility.md` says of each method and flag whether it is as in etcd. This holds the page against the program.
+//! Checks that `docs/reference/etcd-compatibility.md` accurately lists every method, flag and
+//! metric.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,11 +13,11 @@ use crate::common::{Server, http};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 
-/// Returns the rows below a title: a name, and what the page says of it.
+/// Returns the table rows in the section `title`, as a map from name to description.
 fn rows(title: &str) -> BTreeMap<String, String> {
-    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md").expect("it is there");
+    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md").expect("path should exist");
     let section = page.split("\n## ").find(|section| section.starts_with(title));
-    let lines = section.expect("it has this title").lines();
+    let lines = section.expect("section should exist").lines();
     let rows = lines.filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     let rows = rows.map(|(name, says)| (name.to_owned(), says.to_owned()));
     rows.collect()
@@ -24,10 +25,10 @@ fn rows(title: &str) -> BTreeMap<String, String> {
 
 fn methods() -> Vec<String> {
     let mut methods = Vec::new();
-    for file in fs::read_dir("../api/proto").expect("it is there") {
-        let file = file.expect("it can be listed").path();
+    for file in fs::read_dir("../api/proto").expect("path should exist") {
+        let file = file.expect("directory should be readable").path();
         let mut service = String::new();
-        for line in fs::read_to_string(file).expect("it is text").lines() {
+        for line in fs::read_to_string(file).expect("file should be readable").lines() {
             let second = line
                 .split([' ', '('])
                 .filter(|word| !word.is_empty())
@@ -45,7 +46,7 @@ fn methods() -> Vec<String> {
     methods
 }
 
-/// Returns the flags that `add` adds to a command. Those of etcd's experiments have their later name.
+/// Returns the flags that `add` adds to a command, without etcd's `experimental-` prefix.
 fn flags(add: fn(clap::Command) -> clap::Command) -> Vec<String> {
     let command = add(clap::Command::new("serve"));
     let flags = command.get_arguments().filter_map(|arg| arg.get_long());
@@ -61,7 +62,7 @@ fn every_method_has_its_row() {
     let rows = rows("Methods");
     assert_eq!(rows.keys().cloned().collect::<Vec<_>>(), methods());
     for (name, says) in rows {
-        let begins = ["same", "differs: ", "only here: "].map(|it| says.starts_with(it));
+        let begins = ["same", "differs: ", "extension: "].map(|prefix| says.starts_with(prefix));
         assert!(begins.contains(&true), "{name}: {says}");
     }
 }
@@ -75,11 +76,11 @@ fn every_flag_does_what_its_row_says() {
         let rows = rows.iter().filter(|(_, says)| says.starts_with(word));
         rows.map(|(flag, _)| flag.clone()).collect::<Vec<_>>()
     };
-    let (missing, refused) = (begins("not here"), begins("refused: "));
+    let (missing, refused) = (begins("ignored"), begins("rejected: "));
     let mut without_effect = [&missing[..], &refused].concat();
     without_effect.sort();
     assert_eq!(without_effect, flags(EtcdFlags::augment_args));
-    let rest = ["same", "differs: ", "only here: "].map(|word| begins(word).len());
+    let rest = ["same", "differs: ", "extension: "].map(|word| begins(word).len());
     assert_eq!(rest.iter().sum::<usize>() + without_effect.len(), all.len());
     for flag in refused {
         let serve = bound::output(Command::new(PROGRAM).args(["serve", &format!("{flag}=x")]));

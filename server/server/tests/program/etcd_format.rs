@@ -1,4 +1,4 @@
-//! The format of etcd's snapshots: what is written can be read, and damage is refused.
+//! Round trips through etcd's snapshot format, and rejection of corrupt files.
 
 use std::fs::File;
 use std::io;
@@ -23,9 +23,10 @@ use crate::common::Folder;
 const PAGE_BYTES: usize = 4096;
 const HASH_BYTES: usize = 32;
 
-/// Returns the snapshot of a store with something of each kind, and so many keys with a value of this size.
+/// Returns a snapshot of a store with every kind of record and `keys` keys whose values have
+/// `value_bytes` bytes.
 fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
-    let mut store = Store::in_memory().expect("memory doesn't fail");
+    let mut store = Store::in_memory().expect("in-memory store should not fail");
     let put = |number: usize| {
         Kind::Put(PutRequest {
             key: format!("key{number}").into(),
@@ -73,24 +74,24 @@ fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
     for command in commands {
         position.index += 1;
         let applied = store.execute(position, 0, &encode(command));
-        applied.expect("it is allowed");
+        applied.expect("command should succeed");
     }
     let committed = store.commit(position, &LibraryState::default());
-    committed.expect("memory doesn't fail");
+    committed.expect("in-memory store should not fail");
     let mut stored = Vec::new();
-    let mut view = store.snapshot().expect("memory doesn't fail");
-    view.write_to(&mut stored).expect("memory doesn't fail");
+    let mut view = store.snapshot().expect("in-memory store should not fail");
+    view.write_to(&mut stored).expect("in-memory store should not fail");
     stored
 }
 
-/// Writes a store as a snapshot of etcd.
+/// Writes a store in etcd's snapshot format.
 fn etcds(folder: &Folder, mut store: &[u8]) -> (File, usize) {
     let path = folder.0.join("etcds");
     let mut options = File::options();
     let options = options.read(true).write(true).create(true).truncate(true);
-    let mut file = options.open(path).expect("it can be made");
-    write(&mut store, &mut file).expect("it can be written");
-    let bytes = file.metadata().expect("it is there").len();
+    let mut file = options.open(path).expect("file should be created");
+    write(&mut store, &mut file).expect("file should be writable");
+    let bytes = file.metadata().expect("path should exist").len();
     (file, bytes as usize)
 }
 
@@ -100,16 +101,16 @@ fn read(file: &File, bytes: usize) -> io::Result<(Snapshot, Vec<(Revision, Recor
     Ok((snapshot, records))
 }
 
-/// Two levels of branches need more than 100 pages.
+/// Two levels of branch pages require more than 100 pages.
 #[test]
 fn a_store_is_read_back_from_etcds_format() {
     let folder = Folder::new();
     for (keys, value_bytes) in [(3, 10), (200, 3000), (5, 100_000)] {
         let store = store(keys, value_bytes);
         let (file, bytes) = etcds(&folder, &store);
-        let (snapshot, records) = read(&file, bytes - HASH_BYTES).expect("it is sound");
+        let (snapshot, records) = read(&file, bytes - HASH_BYTES).expect("snapshot should be valid");
         let mut store = &store[..];
-        let mut expected = SnapshotReader::begin(&mut store).expect("it is sound");
+        let mut expected = SnapshotReader::begin(&mut store).expect("snapshot should be valid");
         let (point, before) = (snapshot.point(), expected.point().clone());
         assert_eq!(
             (point.revision, point.compacted),
@@ -126,7 +127,7 @@ fn a_store_is_read_back_from_etcds_format() {
         assert_eq!(auth.users[0].password_hash, "hash");
         assert_eq!(auth.users[0].roles, ["root"]);
         let expected: io::Result<Vec<_>> = expected.by_ref().collect();
-        assert_eq!(records, expected.expect("it is sound"));
+        assert_eq!(records, expected.expect("snapshot should be valid"));
     }
 }
 
@@ -139,42 +140,42 @@ fn a_damaged_snapshot_of_etcd_is_refused() {
         skip_hash_check: false,
     };
     let refused = |args: &BackupArgs, why: &str| {
-        let error = Backup::open(args).expect_err("it is damaged");
+        let error = Backup::open(args).expect_err("corrupt snapshot should be rejected");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         assert!(error.to_string().contains(why), "{error}");
     };
-    assert!(Backup::open(&args).expect("it is sound").is_etcds());
-    // Without the hash, it is like a copy of etcd's own file.
+    assert!(Backup::open(&args).expect("snapshot should be valid").is_etcds());
+    // Without the hash, the file looks like a copy of etcd's database file.
     let length = (bytes - HASH_BYTES) as u64;
-    file.set_len(length).expect("it is cut");
+    file.set_len(length).expect("file should be truncated");
     refused(&args, "add --skip-hash-check");
     args.skip_hash_check = true;
-    Backup::open(&args).expect("it is sound");
-    file.set_len(length - PAGE_BYTES as u64).expect("it is cut");
-    refused(&args, "it is cut off");
+    Backup::open(&args).expect("snapshot should be valid");
+    file.set_len(length - PAGE_BYTES as u64).expect("file should be truncated");
+    refused(&args, "the file is truncated");
     args.skip_hash_check = false;
-    file.set_len(length - 100).expect("it is cut");
-    refused(&args, "not all of one");
-    file.set_len(length).expect("it is longer");
+    file.set_len(length - 100).expect("file should be truncated");
+    refused(&args, "or truncated");
+    file.set_len(length).expect("file should be extended");
     let hash = [7; HASH_BYTES];
-    file.write_all_at(&hash, length).expect("it is written");
-    refused(&args, "its SHA-256 is wrong");
+    file.write_all_at(&hash, length).expect("write should succeed");
+    refused(&args, "SHA-256 checksum mismatch");
 }
 
-/// Flips a bit here and there, and lets each place of a page name other places: also pages that lead in a circle.
+/// Flips bits throughout the file and overwrites page references, including with cycles.
 #[test]
 fn no_damage_to_etcds_format_causes_a_panic() {
     let folder = Folder::new();
     let (file, bytes) = etcds(&folder, &store(40, 60));
     let bytes = bytes - HASH_BYTES;
     let mut sound = vec![0; bytes];
-    file.read_exact_at(&mut sound, 0).expect("it is there");
+    file.read_exact_at(&mut sound, 0).expect("path should exist");
     let mut refused = 0;
     let mut try_with = |at: usize, damage: &[u8]| {
-        file.write_all_at(damage, at as u64).expect("it is written");
+        file.write_all_at(damage, at as u64).expect("write should succeed");
         refused += usize::from(read(&file, bytes).is_err());
         file.write_all_at(&sound[at..at + damage.len()], at as u64)
-            .expect("it is written");
+            .expect("write should succeed");
     };
     for at in (0..bytes).filter(|at| sound[*at] != 0).step_by(7) {
         try_with(at, &[sound[at] ^ 1 << (at % 8)]);
@@ -186,5 +187,5 @@ fn no_damage_to_etcds_format_causes_a_panic() {
         }
     }
     assert!(refused > 100, "{refused}");
-    read(&file, bytes).expect("it is sound again");
+    read(&file, bytes).expect("restored file should be valid");
 }

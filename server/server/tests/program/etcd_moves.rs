@@ -1,6 +1,7 @@
-//! A cluster moves from etcd to our server with its data, and back.
+//! Migrates a cluster's data from etcd to our server and back.
 //!
-//! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`. Beside it is `etcdutl` or `etcdctl`.
+//! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`. `etcdutl` or `etcdctl`
+//! must be in the same directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,13 +22,13 @@ use crate::ctl::{self, after, ctl, soon, text};
 use crate::watches::Watches;
 
 const ROOT: &str = "--user=root:secret";
-/// The revision that the story compacts.
+/// The revision at which the scenario compacts.
 const COMPACTED: i64 = 12;
 
 #[test]
 fn data_moves_from_etcd_and_back_with_all_revisions() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD").map(PathBuf::from) else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let folder = Folder::new();
     let file = |name: &str| folder.0.join(name).display().to_string();
@@ -38,12 +39,12 @@ fn data_moves_from_etcd_and_back_with_all_revisions() {
     let from_etcd = file("from-etcd");
     soon(&first.client_url, &[ROOT, "snapshot", "save", &from_etcd]);
 
-    // Names, passwords and rights are the same.
+    // Users, passwords and permissions are preserved.
     let mut ours = Server::ours_with(&named);
     let little_raft = PathBuf::from(env!("CARGO_BIN_EXE_little-raft"));
     let restored = restore(&little_raft, &[&from_etcd], &mut ours);
     assert!(
-        restored.contains("only if etcd has taken no write since"),
+        restored.contains("only if etcd has accepted no writes since"),
         "{restored}"
     );
     for server in [&first, &ours] {
@@ -66,20 +67,21 @@ fn data_moves_from_etcd_and_back_with_all_revisions() {
     assert_eq!(seen(&second), seen(&first));
     assert_eq!(hash(&second), hash(&first));
 
-    // etcd changes all parts of the file that it got, and what it makes of it can be read again.
+    // Have etcd modify every part of the restored file, then check that the result can be imported
+    // again.
     let url = &second.client_url;
     block_on(async {
         let mut kv = second.kv().await;
         for number in 0..1000 {
             kv.put(put(&format!("new{}", number % 300), "x"))
                 .await
-                .expect("it is stored");
+                .expect("put should succeed");
         }
     });
     soon(url, &["del", "key", "--prefix"]);
     soon(url, &["role", "delete", "reader"]);
     let lease = soon(url, &["lease", "list"]);
-    let lease = lease.lines().last().expect("there are some").to_owned();
+    let lease = lease.lines().last().expect("a lease should exist").to_owned();
     soon(url, &["lease", "revoke", &lease]);
     soon(url, &["compaction", "900", "--physical"]);
     let again = file("again");
@@ -105,7 +107,7 @@ fn put(key: &str, value: &str) -> PutRequest {
     }
 }
 
-/// Writes something of each kind.
+/// Writes every kind of data.
 fn tell_story(server: &Server) {
     let url = &server.client_url;
     block_on(async {
@@ -114,7 +116,7 @@ fn tell_story(server: &Server) {
             let key = format!("key{}", number % 4);
             kv.put(put(&key, &number.to_string()))
                 .await
-                .expect("it is stored");
+                .expect("put should succeed");
         }
         let ops = [
             Request::RequestPut(put("key3", "3")),
@@ -129,11 +131,11 @@ fn tell_story(server: &Server) {
             success: ops.map(|op| RequestOp { request: Some(op) }).into(),
             ..TxnRequest::default()
         };
-        kv.txn(txn).await.expect("it is done");
+        kv.txn(txn).await.expect("transaction should succeed");
     });
     for (ttl, keys) in [("1000", 2), ("2000", 0)] {
         let granted = soon(url, &["lease", "grant", ttl]);
-        let lease = after(&granted, "lease ").split(' ').next().expect("an id");
+        let lease = after(&granted, "lease ").split(' ').next().expect("output should contain an ID");
         for key in 0..keys {
             soon(
                 url,
@@ -167,17 +169,18 @@ fn tell_story(server: &Server) {
     }
 }
 
-/// Returns the program that restores etcd's snapshots.
+/// Returns the path of the tool that restores etcd snapshots.
 fn restorer(etcd: &Path) -> PathBuf {
     let tools = ["etcdutl", "etcdctl"].map(|name| etcd.with_file_name(name));
     let found = tools.into_iter().find(|path| path.exists());
-    found.expect("etcd comes with its tools")
+    found.expect("etcdutl or etcdctl should be next to etcd")
 }
 
-/// Lets a program restore a snapshot in place of a server's data, starts the server again, and returns what the program said.
+/// Replaces a server's data by restoring a snapshot with `program`, restarts the server, and
+/// returns the tool's output.
 fn restore(program: &Path, args: &[&str], server: &mut Server) -> String {
     server.kill();
-    // It isn't there if the server was killed before it made it.
+    // The directory is missing if the server was killed before creating it.
     drop(fs::remove_dir_all(server.flag("--data-dir")));
     let flags = [
         "--name",
@@ -195,14 +198,14 @@ fn restore(program: &Path, args: &[&str], server: &mut Server) -> String {
     text(&ended.stdout)
 }
 
-/// Returns everything that clients can see of the story: the keys at each revision, the events, leases, users and roles.
+/// Returns all client-visible state: the keys at each revision, events, leases, users and roles.
 fn seen(server: &Server) -> Vec<Value> {
     let url = &server.client_url;
     let shown = |args: &[&str]| {
         let shown = soon(url, &[args, &["--write-out=json"]].concat());
-        let mut shown: Value = serde_json::from_str(&shown).expect("it is JSON");
-        let fields = shown.as_object_mut().expect("it is an object");
-        // They belong to the cluster and to the moment.
+        let mut shown: Value = serde_json::from_str(&shown).expect("JSON should be valid");
+        let fields = shown.as_object_mut().expect("output should be a JSON object");
+        // These fields depend on the cluster or the time.
         for field in [
             "header",
             "cluster_id",
@@ -213,7 +216,7 @@ fn seen(server: &Server) -> Vec<Value> {
         ] {
             fields.remove(field);
         }
-        // etcd tells the keys of a lease in any order.
+        // etcd returns a lease's keys in arbitrary order.
         if let Some(keys) = fields.get_mut("keys").and_then(Value::as_array_mut) {
             keys.sort_by_key(ToString::to_string);
         }
@@ -230,7 +233,7 @@ fn seen(server: &Server) -> Vec<Value> {
     }
     for kind in ["user", "role"] {
         let names = soon(url, &[kind, "list"]);
-        // etcd 3.5 doesn't show the rights of root.
+        // etcd 3.5 does not list root's permissions.
         for name in names.lines().filter(|name| *name != "root") {
             seen.push(name.into());
             seen.push(shown(&[kind, "get", name]));
@@ -239,7 +242,7 @@ fn seen(server: &Server) -> Vec<Value> {
     seen
 }
 
-/// Returns the events of a watch that goes on from the compacted revision.
+/// Returns all watch events after the compacted revision.
 fn events(server: &Server, newest: i64) -> Vec<Value> {
     block_on(async {
         let mut watches = Watches::open(server.channel().await).await;
@@ -267,7 +270,7 @@ fn hash(server: &Server) -> (u32, i64) {
     block_on(async {
         let mut client = MaintenanceClient::new(server.channel().await);
         let hash = client.hash_kv(HashKvRequest::default()).await;
-        let hash = hash.expect("it is answered").into_inner();
+        let hash = hash.expect("request should succeed").into_inner();
         (hash.hash, hash.compact_revision)
     })
 }

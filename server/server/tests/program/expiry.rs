@@ -1,4 +1,4 @@
-//! The ends of certificates, in the metrics and in the log.
+//! Certificate expiry in the metrics and the log.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,14 +15,14 @@ use crate::ctl::{after, until};
 const METRIC: &str = "little_raft_certificate_expiry_timestamp_seconds{";
 
 fn name(path: &Path) -> &str {
-    path.to_str().expect("it is text")
+    path.to_str().expect("value should be UTF-8")
 }
 
 fn year(year: i32) -> i64 {
     rcgen::date_time_ymd(year, 1, 1).unix_timestamp()
 }
 
-/// Returns the ends that the page at this address has for each flag, in rising order.
+/// Returns the expiry times in the metrics at `address`, grouped by flag and sorted.
 fn ends(address: &str) -> BTreeMap<String, Vec<i64>> {
     let mut page = String::new();
     until("the metrics", || {
@@ -35,9 +35,9 @@ fn ends(address: &str) -> BTreeMap<String, Vec<i64>> {
     });
     let mut ends = BTreeMap::<String, Vec<i64>>::new();
     for series in page.lines().filter(|line| line.starts_with(METRIC)) {
-        let flag = after(series, "flag=\"").split('"').next().expect("a flag");
+        let flag = after(series, "flag=\"").split('"').next().expect("series should have a flag label");
         let of_flag = ends.entry(flag.into()).or_default();
-        of_flag.push(after(series, "} ").parse().expect("a number"));
+        of_flag.push(after(series, "} ").parse().expect("value should be a number"));
         of_flag.sort_unstable();
     }
     ends
@@ -51,8 +51,8 @@ fn the_metric_has_the_end_of_each_certificate_and_follows_the_files() {
         .map(|(name, year)| authority.issue_until(name, year));
     let (ca, two) = (authority.certificate(), folder.0.join("two.pem"));
     let both = [&ca, &authority.issue_until("other", 2084).certificate];
-    let both = both.map(|file| fs::read_to_string(file).expect("it is there"));
-    fs::write(&two, both.concat()).expect("it is writable");
+    let both = both.map(|file| fs::read_to_string(file).expect("path should exist"));
+    fs::write(&two, both.concat()).expect("path should be writable");
     let address = format!("127.0.0.1:{}", free_port());
     let flags = [
         ["--listen-metrics-urls", &format!("http://{address}")],
@@ -77,7 +77,7 @@ fn the_metric_has_the_end_of_each_certificate_and_follows_the_files() {
     assert_eq!(ends(&address), expected.into());
     authority.issue_until("own", 2085);
     assert_eq!(ends(&address)["--cert-file"], [year(2085)]);
-    fs::write(&own.certificate, "half a file").expect("it is writable");
+    fs::write(&own.certificate, "half a file").expect("path should be writable");
     assert!(!ends(&address).contains_key("--cert-file"));
 }
 
@@ -99,6 +99,6 @@ fn the_log_names_a_certificate_that_ends_within_30_days() {
     let own = Authority::new(&folder.0).issue_with("own", |params| params.not_after = end);
     let file = name(&own.certificate);
     let server = Server::ours_with(&["--cert-file", file, "--key-file", name(&own.key)]);
-    let warning = format!("\"CN=own\" in {file} ends at {}", end.date());
+    let warning = format!("\"CN=own\" in {file} expires at {}", end.date());
     until(&warning, || server.said().contains(&warning));
 }

@@ -1,4 +1,4 @@
-//! Checks with `strace` that a majority has flushed a write before it is acknowledged.
+//! Uses `strace` to check that a write is synced on a majority before it is acknowledged.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -16,7 +16,7 @@ use crate::ctl::soon;
 
 const WRITES: usize = 40;
 
-/// Records the writes and flushes of each thread in a file, with their start times and durations.
+/// Records each thread's writes and syncs in a file, with start times and durations.
 fn trace(server: &Server) -> Option<Child> {
     let calls = [
         "-ff",
@@ -28,12 +28,13 @@ fn trace(server: &Server) -> Option<Child> {
         "-e",
         "trace=pwrite64,fdatasync",
     ];
-    // Flushes are slow enough to expose an acknowledgement that does not wait for them.
+    // Slow down syncs to expose an acknowledgment that does not wait for them.
     let slow = ["-e", "inject=fdatasync:delay_enter=10000"];
     strace(server, &[&calls[..], &slow].concat())
 }
 
-/// Attaches `strace` to a server. Its output goes to files beside the data. Returns nothing if that is not possible here.
+/// Attaches `strace` to a server, with its output next to the data directory. Returns `None` if
+/// tracing is unavailable.
 pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
     let mut strace = Command::new("strace")
         .args(args)
@@ -44,24 +45,24 @@ pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
         .spawn()
         .ok()?;
     let mut said = String::new();
-    let mut words = BufReader::new(strace.stderr.as_mut().expect("it is piped"));
-    words.read_line(&mut said).expect("it says text");
+    let mut words = BufReader::new(strace.stderr.as_mut().expect("stream should be piped"));
+    words.read_line(&mut said).expect("strace output should be UTF-8");
     if said.contains("attached") {
         return Some(strace);
     }
-    strace.wait().expect("it can be waited for");
+    strace.wait().expect("failed to wait for the process");
     None
 }
 
 fn traces(server: &Server) -> Vec<String> {
-    let files = fs::read_dir(&server.folder.0).expect("it is there");
-    let paths = files.map(|file| file.expect("it can be read").path());
+    let files = fs::read_dir(&server.folder.0).expect("path should exist");
+    let paths = files.map(|file| file.expect("path should be readable").path());
     let is_trace = |path: &PathBuf| path.file_stem() == Some("trace".as_ref());
-    let read = |path: PathBuf| fs::read_to_string(path).expect("it is text");
+    let read = |path: PathBuf| fs::read_to_string(path).expect("file should be readable");
     paths.filter(is_trace).map(read).collect()
 }
 
-/// Returns the time when the log was flushed after the write of `key`, in seconds since 1970.
+/// Returns the Unix time at which the log was synced after the write of `key`.
 fn flushed(thread: &str, key: &str) -> Option<f64> {
     let mut calls = thread.lines().filter(|line| line.contains("/raft/"));
     calls.find(|line| line.contains(" pwrite64(") && line.contains(key))?;
@@ -75,7 +76,7 @@ fn flushed(thread: &str, key: &str) -> Option<f64> {
 
 fn now() -> f64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.expect("it is later than 1970").as_secs_f64()
+    since.expect("clock should be after the Unix epoch").as_secs_f64()
 }
 
 #[test]
@@ -87,7 +88,7 @@ fn p24_a_majority_has_flushed_a_write_before_it_is_acknowledged() {
     block_on(async { calm(servers.iter().map(Server::client)).await });
     let tracers: Vec<Child> = servers.iter().map_while(trace).collect();
     if tracers.len() < servers.len() {
-        return skipped("there is no strace, or this user may not trace");
+        return skipped("strace is not installed, or tracing is not permitted");
     }
     let acknowledged = block_on(async {
         let mut acknowledged = Vec::new();
@@ -98,20 +99,20 @@ fn p24_a_majority_has_flushed_a_write_before_it_is_acknowledged() {
                 ..PutRequest::default()
             };
             let mut kv = servers[number % 3].kv().await;
-            kv.put(request).await.expect("there is a leader");
+            kv.put(request).await.expect("cluster should have a leader");
             acknowledged.push((key, now()));
         }
         acknowledged
     });
     servers.iter_mut().for_each(Server::kill);
     for mut tracer in tracers {
-        tracer.wait().expect("it ends with what it traces");
+        tracer.wait().expect("strace should exit with its target");
     }
     let replicas: Vec<Vec<String>> = servers.iter().map(traces).collect();
     for (key, at) in acknowledged {
         let in_time = |thread: &String| flushed(thread, &key).is_some_and(|flushed| flushed <= at);
         let copies = replicas.iter().filter(|threads| threads.iter().any(in_time));
         let copies = copies.count();
-        assert!(copies >= 2, "{key} had {copies} flushed copies");
+        assert!(copies >= 2, "{key} was synced on {copies} replicas");
     }
 }

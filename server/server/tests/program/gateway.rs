@@ -1,5 +1,5 @@
-//! The JSON gateway. The same requests go to a real etcd and to our server, and the answers must be equal, except for ids
-//! and terms.
+//! Tests the JSON gateway by sending the same requests to a real etcd and to our server. The
+//! responses must be equal, except for IDs and terms.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -14,7 +14,7 @@ use crate::common::{Server, http};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// An answer that is being read.
+/// A response that is being read.
 struct Answer {
     code: String,
     lines: BufReader<TcpStream>,
@@ -27,38 +27,38 @@ fn post(server: &Server, path: &str, body: &str) -> Answer {
 /// Sends a request with these additional headers.
 fn post_with(headers: &str, server: &Server, path: &str, body: &str) -> Answer {
     let address = server.address();
-    let mut stream = TcpStream::connect(address).expect("the server listens");
+    let mut stream = TcpStream::connect(address).expect("server should accept connections");
     let timeout = stream.set_read_timeout(Some(TIMEOUT));
-    timeout.expect("a timeout can be set");
+    timeout.expect("timeout should be set");
     let length = body.len();
     let request = format!(
         "POST {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n{headers}\
          Content-Length: {length}\r\n\r\n{body}"
     );
-    stream.write_all(request.as_bytes()).expect("it is sent");
+    stream.write_all(request.as_bytes()).expect("request should be sent");
     let mut lines = BufReader::new(stream);
     let mut first = String::new();
-    lines.read_line(&mut first).expect("it answers");
+    lines.read_line(&mut first).expect("server should respond");
     let code = first.split(' ').nth(1).unwrap_or_default().to_owned();
     Answer { code, lines }
 }
 
 impl Answer {
-    /// Returns the next JSON object. Each has a line of its own, also among the headers of chunks.
+    /// Returns the next JSON object. Each is on its own line, between the chunk headers.
     fn next(&mut self) -> Option<Value> {
         loop {
             let mut line = String::new();
-            if self.lines.read_line(&mut line).expect("more comes in time") == 0 {
+            if self.lines.read_line(&mut line).expect("read should not time out") == 0 {
                 return None;
             }
             if line.starts_with('{') {
-                return Some(serde_json::from_str(&line).expect("it is JSON"));
+                return Some(serde_json::from_str(&line).expect("JSON should be valid"));
             }
         }
     }
 }
 
-/// Removes what differs between two clusters.
+/// Removes the fields that differ between clusters.
 fn blank(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -72,7 +72,7 @@ fn blank(value: &mut Value) {
     }
 }
 
-/// Requests, and how many objects of the answer to compare.
+/// The requests, each with the number of response objects to compare.
 const SCRIPT: &[(&str, &str, usize)] = &[
     ("/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#, 1),
     ("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#, 1),
@@ -82,7 +82,7 @@ const SCRIPT: &[(&str, &str, usize)] = &[
         1,
     ),
     ("/v3beta/kv/put", r#"{"key":"Zm9w"}"#, 1),
-    // Names and numbers may be written in two ways. Unknown fields, and what follows the object, don't matter.
+    // Names and numbers can be written in two ways. Unknown fields and trailing input are ignored.
     ("/v3/kv/range", r#"{"key":"Zg==","rangeEnd":"Zw=="}"#, 1),
     (
         "/v3/kv/range",
@@ -166,7 +166,7 @@ const SCRIPT: &[(&str, &str, usize)] = &[
 #[test]
 fn etcd_answers_the_same() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let (etcd, ours) = (Server::etcd(Path::new(&etcd)), Server::ours());
     bound::block_on(async {
@@ -180,7 +180,8 @@ fn etcd_answers_the_same() {
             let mut objects: Vec<_> = (0..*count).map_while(|_| answer.next()).collect();
             objects.iter_mut().for_each(blank);
             for object in &mut objects {
-                // Only ours has it: it repeats the message, for clients that were written for etcd up to 3.5.
+                // Only our server sets this field, which repeats the message for clients of etcd
+                // 3.5 and earlier.
                 if let Some(fields) = object.as_object_mut() {
                     fields.remove("error");
                 }
@@ -204,8 +205,8 @@ impl Server {
         }
     }
 
-    /// Waits until the members of an etcd have agreed on their version. That takes it up to 5 s after its first leader, and
-    /// until then it refuses each downgrade for that reason.
+    /// Waits until etcd has decided its cluster version, which takes up to 5 s after the first
+    /// election. It rejects all downgrades until then.
     async fn has_agreed_on_a_version(&self) {
         while http(self.address(), "/version").contains("not_decided") {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -226,8 +227,8 @@ fn a_token_counts_with_and_without_the_word_bearer() {
         assert_eq!(post(&server, path, body).code, "200", "{path}");
     }
     let answer = post(&server, "/v3/auth/authenticate", login).next();
-    let answer = answer.expect("the password is right");
-    let token = answer["token"].as_str().expect("it is text");
+    let answer = answer.expect("authentication should succeed");
+    let token = answer["token"].as_str().expect("token should be a string");
     let read = |token: &str| {
         let header = format!("Authorization: {token}\r\n");
         post_with(&header, &server, "/v3/kv/range", r#"{"key":"Zm9v"}"#).code
@@ -243,12 +244,12 @@ fn a_watch_tells_each_event_when_it_happens() {
     let server = Server::ours();
     bound::block_on(server.serves());
     let mut watch = post(&server, "/v3/watch", r#"{"create_request":{"key":"Zm9v"}}"#);
-    let created = watch.next().expect("it goes on");
+    let created = watch.next().expect("stream should continue");
     assert_eq!(created["result"]["created"], json!(true), "{created}");
     for value in ["YQ==", "Yg=="] {
         let put = format!(r#"{{"key":"Zm9v","value":"{value}"}}"#);
         assert_eq!(post(&server, "/v3/kv/put", &put).code, "200");
-        let event = watch.next().expect("it goes on");
+        let event = watch.next().expect("stream should continue");
         let told = &event["result"]["events"][0]["kv"]["value"];
         assert_eq!(told, value, "{event}");
     }
@@ -271,7 +272,7 @@ fn what_cant_be_read_is_refused() {
         ("/v3/watch", "x", "400"),
     ] {
         let mut answer = post(&server, path, body);
-        let text = answer.next().expect("it has a text");
+        let text = answer.next().expect("response should have a body");
         let body = &body[..body.len().min(50)];
         assert_eq!(answer.code, code, "{path} {body}: {text}");
         assert!(text["message"].is_string(), "{text}");
@@ -284,10 +285,10 @@ fn a_witness_says_whom_to_ask() {
     let witness = &three[2];
     bound::block_on(witness.channel());
     let mut answer = post(witness, "/v3/kv/range", r#"{"key":"Zm9v"}"#);
-    let text = answer.next().expect("it has a text").to_string();
+    let text = answer.next().expect("response should have a body").to_string();
     assert_eq!(answer.code, "503", "{text}");
     assert!(
-        text.contains("a witness and has no data: ask another"),
+        text.contains("a witness and has no data: try another"),
         "{text}"
     );
 }

@@ -1,7 +1,7 @@
-//! The code for gRPC and for the replicated log is generated and committed: whoever builds the server does not build the
-//! generator.
+//! Checks the generated gRPC and log code, which is committed so that building the server does not
+//! require the generator.
 //!
-//! After a change in a `.proto` file, this writes it anew:
+//! To regenerate it after changing a `.proto` file, run:
 //! `UPDATE_PROTO=1 cargo test -p littleraft-server --test program generated`
 
 use std::collections::BTreeMap;
@@ -23,23 +23,23 @@ const API_PROTOS: [&str; 5] = [
 ];
 
 #[test]
-fn the_committed_code_is_what_the_proto_files_give() {
+fn committed_code_matches_proto_files() {
     for (committed, generate) in [
         ("../api/src/generated", generate_api as fn(&Path)),
         ("src/command", generate_commands),
     ] {
         let committed = Path::new(committed);
         if env::var_os("UPDATE_PROTO").is_some() {
-            fs::remove_dir_all(committed).expect("it is there");
-            fs::create_dir(committed).expect("it can be made");
+            fs::remove_dir_all(committed).expect("path should exist");
+            fs::create_dir(committed).expect("directory should be created");
             generate(committed);
         }
         let fresh = Folder::new();
         generate(&fresh.0);
         assert!(
             files(committed) == files(&fresh.0),
-            "{} is not what the .proto files give. This writes it anew: UPDATE_PROTO=1 cargo test -p littleraft-server \
-             --test program generated",
+            "{} does not match the .proto files; regenerate it with: UPDATE_PROTO=1 cargo test \
+             -p littleraft-server --test program generated",
             committed.display()
         );
     }
@@ -48,23 +48,23 @@ fn the_committed_code_is_what_the_proto_files_give() {
 fn generate_api(into: &Path) {
     let files = protox::compile(API_PROTOS, [API]);
     let files = files.unwrap_or_else(|error| panic!("{error}"));
-    // The gateway reads this. It has a line for each field, and no comments.
+    // The gateway reads these descriptors. Write one field per line, without comments.
     let mut described = files.clone();
     for file in &mut described.file {
         file.source_code_info = None;
     }
     let described = serde_json::to_string(&described.transcode_to_dynamic());
-    let described = described.expect("it is text").replace("},{", "},\n{") + "\n";
-    fs::write(into.join("descriptors.json"), described).expect("it can be written");
+    let described = described.expect("descriptors should serialize").replace("},{", "},\n{") + "\n";
+    fs::write(into.join("descriptors.json"), described).expect("file should be writable");
     tonic_prost_build::configure()
         .codec_path("crate::SmallCodec")
         .bytes(".")
         .out_dir(into)
         .compile_fds(files)
-        .expect("the code can be generated");
+        .expect("code generation should succeed");
 }
 
-/// Generates the commands of the log. They have requests of the API in them.
+/// Generates the log's command types, which embed the API's request types.
 fn generate_commands(into: &Path) {
     let files = protox::compile(["command.proto"], ["proto", API]);
     let files = files.unwrap_or_else(|error| panic!("{error}"));
@@ -86,14 +86,14 @@ fn generate_commands(into: &Path) {
         .bytes(".")
         .out_dir(into)
         .compile_fds(files)
-        .expect("the code can be generated");
+        .expect("code generation should succeed");
 }
 
 fn files(folder: &Path) -> BTreeMap<OsString, String> {
-    let files = fs::read_dir(folder).expect("it is there");
+    let files = fs::read_dir(folder).expect("path should exist");
     let files = files.map(|file| {
-        let file = file.expect("it can be listed");
-        let text = fs::read_to_string(file.path()).expect("it is text");
+        let file = file.expect("directory should be readable");
+        let text = fs::read_to_string(file.path()).expect("file should be readable");
         (file.file_name(), text)
     });
     files.collect()

@@ -1,4 +1,5 @@
-//! Servers lose their data, or a part of it, and get it again without a command. `.ci/heal` tries all kinds of damage under load.
+//! Self-healing: servers that lose all or part of their data recover it automatically. `.ci/heal`
+//! tests more kinds of corruption under load.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -17,14 +18,14 @@ use crate::ctl::{ctl, members, soon, until};
 use crate::kept::Disk;
 
 const VALUE: &str = "a value that is found in the files";
-const WHOLE: &str = "is whole again after";
+const WHOLE: &str = "repair finished after";
 
-/// Starts three servers that have a key, and their marks.
+/// Starts three servers, writes a key, and waits for their member files.
 fn three(flags: &[&str]) -> Vec<Server> {
     let three = Server::three_with(flags);
     soon(&three[0].client_url, &["put", "key", VALUE]);
     let has_mark = |server: &Server| data(server).with_extension("member").exists();
-    until("all to have their marks", || three.iter().all(has_mark));
+    until("all member files", || three.iter().all(has_mark));
     three
 }
 
@@ -34,26 +35,26 @@ fn data(server: &Server) -> PathBuf {
 
 fn wipe(server: &mut Server) {
     server.kill();
-    fs::remove_dir_all(data(server)).expect("it is there");
+    fs::remove_dir_all(data(server)).expect("path should exist");
 }
 
-/// Changes each copy of the value in this file. Returns whether there was one.
+/// Corrupts every copy of `VALUE` in a file. Returns `true` if there was one.
 fn rot(path: &Path) -> bool {
-    let bytes = fs::read(path).expect("it is there");
+    let bytes = fs::read(path).expect("path should exist");
     let file = fs::File::options()
         .write(true)
         .open(path)
-        .expect("it opens");
+        .expect("file should open");
     let places = bytes.windows(VALUE.len()).enumerate();
     let places: Vec<_> = places.filter(|(_, window)| *window == VALUE.as_bytes()).collect();
     for (at, _) in &places {
-        file.write_all_at(b"A", *at as u64).expect("it is written");
+        file.write_all_at(b"A", *at as u64).expect("write should succeed");
     }
     !places.is_empty()
 }
 
 fn await_whole(server: &Server) {
-    until("it to be whole", || server.said().contains(WHOLE));
+    until("the repair to finish", || server.said().contains(WHOLE));
     let value = soon(&server.client_url, &["get", "key", "--print-value-only"]);
     assert_eq!(value.trim(), VALUE);
 }
@@ -67,13 +68,13 @@ fn a_damaged_store_is_fetched_again() {
     three[2].restart();
     await_whole(&three[2]);
     let metrics = http(three[2].address(), "/metrics");
-    assert!(metrics.contains("little_raft_is_healing 0"), "{metrics}");
+    assert!(metrics.contains("little_raft_is_repairing 0"), "{metrics}");
     assert!(!metrics.contains("last_repair_timestamp_seconds 0\n"));
     three[0].kill();
     soon(&three[2].client_url, &["put", "its vote", "counts"]);
 }
 
-/// Writes until the logs no longer have the first entries. The stores are written at each stop.
+/// Writes until the logs no longer contain the first entries. Each stop persists the store.
 fn shorten_logs(three: &mut [Server]) {
     for round in 0..2 {
         for number in 0..5 {
@@ -100,7 +101,7 @@ fn a_member_with_a_damaged_or_lost_store_keeps_its_vote_and_needs_no_majority() 
         soon(&three[2].client_url, &["put", "newest", &round.to_string()]);
         three[2].stop();
         match is_lost {
-            true => fs::remove_file(&store).expect("it is there"),
+            true => fs::remove_file(&store).expect("path should exist"),
             false => assert!(rot(&store)),
         }
         three[2].restart();
@@ -112,18 +113,20 @@ fn a_member_with_a_damaged_or_lost_store_keeps_its_vote_and_needs_no_majority() 
         await_whole(&three[2]);
     }
     assert!(three[2].said().contains("fetches the state"));
-    // The data went straight into the store. Nothing is left that `recover` could take for a copy.
+    // The data went directly into the store, leaving no snapshot that `recover` could mistake for a
+    // copy.
     let snapshots = fs::read_dir(data(&three[2]).join("raft/snapshots"));
-    assert_eq!(snapshots.expect("it is there").count(), 0);
+    assert_eq!(snapshots.expect("path should exist").count(), 0);
 }
 
-/// The store's checksums are right, so only the comparison with the others finds that.
+/// The store's checksums are valid, so only a comparison with the other members detects the
+/// problem.
 #[test]
 fn a_store_that_differs_is_replaced_and_kept() {
     let mut three = three(&[]);
     soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
-    let mut store = Store::open(&data(&three[2]).join("store.redb")).expect("it is whole");
+    let mut store = Store::open(&data(&three[2]).join("store.redb")).expect("store should open");
     let (position, library) = store.durable();
     let put = encode(Kind::Put(PutRequest {
         key: "key".into(),
@@ -131,20 +134,20 @@ fn a_store_that_differs_is_replaced_and_kept() {
         ..PutRequest::default()
     }));
     assert!(store.execute(position, 0, &put).is_ok());
-    store.commit(position, &library).expect("it has room");
+    store.commit(position, &library).expect("commit should succeed");
     drop(store);
 
     three[2].restart();
-    // A state that hasn't changed is not compared again.
+    // An unchanged state is not compared again.
     soon(&three[0].client_url, &["put", "later", "x"]);
     await_whole(&three[2]);
     assert!(data(&three[2]).join("raft/differing/store.redb").exists());
 }
 
-/// Moves a stopped server's data onto a disk of its own.
+/// Moves a stopped server's data onto a separate file system.
 fn mount(server: &Server, options: &str) -> Option<Disk> {
     let (data, before) = (data(server), data(server).with_extension("before"));
-    fs::rename(&data, &before).expect("it is there");
+    fs::rename(&data, &before).expect("path should exist");
     let disk = Disk::at(&data, options)?;
     let mut copy = Command::new("cp");
     let copied = copy.arg("-a").arg(before.join(".")).arg(&data).status();
@@ -160,16 +163,16 @@ fn a_volume_that_is_not_mounted_is_not_taken_for_a_wiped_one() {
         return;
     };
     let mark = data(&three[2]).with_extension("member");
-    let before = fs::read(&mark).expect("it is there");
+    let before = fs::read(&mark).expect("path should exist");
     three[2].restart();
-    until("the mark to note the volume", || {
-        fs::read(&mark).expect("it is there") != before
+    until("the member file to record the volume", || {
+        fs::read(&mark).expect("path should exist") != before
     });
     three[2].stop();
     drop(disk);
     three[2].restart();
-    until("it to refuse", || {
-        three[2].said().contains("is none now; mount it")
+    until("the server to refuse to start", || {
+        three[2].said().contains("is not mounted now; mount it")
     });
     assert!(!data(&three[2]).join("raft/identity").exists());
 }
@@ -187,15 +190,15 @@ fn old_data_goes_early_only_if_the_disk_is_small_and_two_others_have_everything(
     options.repairs_per_day = 1000;
     let healing = healing.state(data.join("large")).options(options);
     let stays = |bytes: u64| {
-        let large = fs::File::create(data.join("large")).expect("it is made");
-        large.set_len(bytes).expect("it has no blocks");
+        let large = fs::File::create(data.join("large")).expect("file should be created");
+        large.set_len(bytes).expect("sparse file should be extended");
         let damage = Damage::State("a test".into());
         healing
             .repair(&damage)
-            .expect("another member has the state");
-        let folders = fs::read_dir(data.join("raft/damaged")).expect("it is there");
+            .expect("repair should succeed");
+        let folders = fs::read_dir(data.join("raft/damaged")).expect("path should exist");
         let stays = folders.count() == 1;
-        fs::remove_dir_all(data.join("raft/damaged")).expect("it is there");
+        fs::remove_dir_all(data.join("raft/damaged")).expect("path should exist");
         stays
     };
     soon(
@@ -203,7 +206,7 @@ fn old_data_goes_early_only_if_the_disk_is_small_and_two_others_have_everything(
         &["put", "the others", "have a leader"],
     );
     assert!(stays(1 << 20));
-    until("old data to go", || !stays(2 << 30));
+    until("the old data to be deleted", || !stays(2 << 30));
     three[1].kill();
     assert!(stays(2 << 30));
     drop(disk);
@@ -236,7 +239,7 @@ fn two_wiped_members_wait_for_the_third_and_three_begin_anew() {
         wipe(server);
         server.restart();
     }
-    // Without their marks, they would begin a cluster after ten seconds.
+    // Without their member files, they would bootstrap a new cluster after ten seconds.
     let both = format!("{},{}", three[0].client_url, three[1].client_url);
     let begun = std::time::Instant::now();
     while begun.elapsed().as_secs() < 13 {
@@ -250,11 +253,11 @@ fn two_wiped_members_wait_for_the_third_and_three_begin_anew() {
         ]);
         assert!(
             !put.status.success(),
-            "two wiped members have taken a write"
+            "two wiped members accepted a write"
         );
     }
 
-    fs::remove_dir_all(data(&three[2])).expect("it is there");
+    fs::remove_dir_all(data(&three[2])).expect("path should exist");
     three[2].restart();
     soon(&both, &["put", "new", "x"]);
     assert_eq!(soon(&both, &["get", "key"]), "");
@@ -263,18 +266,20 @@ fn two_wiped_members_wait_for_the_third_and_three_begin_anew() {
     });
 }
 
-/// Only the replaced member has the newest entry, and it needs the vote of one that has never heard of its new directory.
+/// Only the replaced member has the newest entry, and it needs the vote of a member that has never
+/// seen its new directory.
 #[test]
 fn a_member_under_its_old_id_is_heard_by_one_that_was_away() {
     let mut five = Server::group(&[&[][..]; 5]);
     let first = five[0].client_url.clone();
     soon(&first, &["put", "key", VALUE]);
     for server in &five {
-        until("its mark", || {
+        until("the member file", || {
             data(server).with_extension("member").exists()
         });
     }
-    // A read has all that was committed before it, so also the directories of all.
+    // A linearizable read applies all earlier entries, including the record of each member's
+    // directory.
     soon(&five[4].client_url, &["get", "key"]);
     five[4].stop();
 
@@ -284,11 +289,11 @@ fn a_member_under_its_old_id_is_heard_by_one_that_was_away() {
         .find(|row| row.contains(&peer))
         .and_then(|row| row.split(", ").next());
     wipe(&mut five[1]);
-    soon(&first, &["member", "remove", id.expect("it is listed")]);
+    soon(&first, &["member", "remove", id.expect("member should be listed")]);
     soon(&first, &["member", "add", "m1", "--peer-urls", &peer]);
     five[1].set_flag("--initial-cluster-state", "existing");
     five[1].restart();
-    until("it to vote", || five[1].said().contains(WHOLE));
+    until("the member to become a voter", || five[1].said().contains(WHOLE));
 
     five[3].stop();
     soon(&five[1].client_url, &["put", "newest", "x"]);
@@ -309,7 +314,7 @@ fn member_with_a_truncated_log_does_not_vote() {
     let segment = data(&three[2]).join("raft/0000000000000001.log");
     let bytes = fs::read(&segment).expect("reads");
     let at = bytes.windows(12).position(|window| window == b"acknowledged");
-    fs::write(&segment, &bytes[..at.expect("it has the write")]).expect("truncates");
+    fs::write(&segment, &bytes[..at.expect("segment should contain the write")]).expect("truncates");
 
     three[0].restart();
     three[2].restart();
@@ -362,13 +367,13 @@ fn running_witness_heals_after_its_directory_is_removed() {
 fn corruption_that_cannot_be_repaired_ends_a_running_server_with_code_3() {
     let mut three = three(&["--repairs-per-day=0"]);
     fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
-    until("it to end", || three[2].exit_status().is_some());
+    until("the server to exit", || three[2].exit_status().is_some());
     assert_eq!(three[2].exit_status().and_then(|status| status.code()), Some(3));
     let log = three[2].said();
-    assert!(log.contains("this member can't heal"), "{log}");
-    let last = log.lines().last().expect("it has logged");
+    assert!(log.contains("cannot repair this member"), "{log}");
+    let last = log.lines().last().expect("log should not be empty");
     assert!(
-        last.contains("store.redb is damaged") && last.contains("restore a backup"),
+        last.contains("store.redb is corrupt") && last.contains("restore a backup"),
         "{log}"
     );
 }
@@ -384,5 +389,5 @@ fn signal_interrupts_a_repair() {
     });
     assert!(http(three[2].address(), "/livez").contains("ok"));
     assert_eq!(three[2].stop().code(), Some(3));
-    assert!(!three[2].said().contains("this member can't heal"));
+    assert!(!three[2].said().contains("cannot repair this member"));
 }

@@ -1,4 +1,5 @@
-//! One client can't take what others need. These tests count threads, memory, files and processor time; `floods` measures the delays.
+//! A single client must not exhaust shared resources. These tests measure threads, memory, files
+//! and CPU time, while `floods` measures latency.
 
 #![cfg(target_os = "linux")]
 
@@ -31,15 +32,15 @@ use crate::hostile::*;
 /// Returns the number of the server's threads (`task`) or open files (`fd`).
 fn count(server: &Server, what: &str) -> usize {
     let all = fs::read_dir(format!("/proc/{}/{what}", server.child.id()));
-    all.expect("it runs").count()
+    all.expect("process should be running").count()
 }
 
-/// Returns the processor time that the server has used itself, in whole seconds.
+/// Returns the server's user CPU time in whole seconds.
 fn seconds(server: &Server) -> u64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", server.child.id()));
-    let stat = stat.expect("it runs");
-    let ticks = stat.split(' ').nth(13).expect("it is listed");
-    ticks.parse::<u64>().expect("it is a number") / 100
+    let stat = stat.expect("process should be running");
+    let ticks = stat.split(' ').nth(13).expect("field should be present");
+    ticks.parse::<u64>().expect("value should be a number") / 100
 }
 
 async fn with_users(server: &Server) -> Channel {
@@ -64,16 +65,16 @@ fn p82_wrong_passwords_take_few_threads_and_let_other_logins_pass() {
             )
         };
         let mut guesses: FuturesUnordered<_> = (0..900).map(guess).collect();
-        let first = guesses.next().await.expect("there are many");
+        let first = guesses.next().await.expect("requests should be pending");
         assert_eq!(
-            first.expect_err("it is wrong").code(),
+            first.expect_err("wrong password should be rejected").code(),
             Code::InvalidArgument
         );
 
         log_in(&server.channel().await, "root").await;
-        let cores = std::thread::available_parallelism().expect("it is known");
+        let cores = std::thread::available_parallelism().expect("core count should be available");
         assert!(count(&server, "task") <= threads + cores.get() + 2);
-        // All guesses together would take a minute.
+        // Checking all guesses would take a minute.
         assert!(seconds(&server) < 20);
     });
 }
@@ -87,10 +88,10 @@ fn unfinished_messages_of_a_user_take_bounded_memory() {
         let before = server.memory();
         let put = |_| call(channel.clone(), PUT, "", never_ending(message.clone()));
         let mut puts: FuturesUnordered<_> = (0..CALLS).map(put).collect();
-        // 128 MiB have room for 67 of them.
+        // Only 67 of them fit in 128 MiB.
         for _ in 0..CALLS - 70 {
-            let refused = puts.next().await.expect("there are more");
-            let refused = refused.expect_err("it has no end");
+            let refused = puts.next().await.expect("requests should be pending");
+            let refused = refused.expect_err("unfinished message should be rejected");
             assert_eq!(refused.message(), "etcdserver: too many requests");
         }
         let taken = (server.memory() - before) >> 20;
@@ -113,21 +114,21 @@ fn without_a_login_only_small_messages_are_read() {
                 stream::iter([large.clone()]),
             )
         };
-        let refused = send().await.expect_err("it is too large");
+        let refused = send().await.expect_err("large message should be rejected");
         assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
 
-        // The gateway asks for a user before it reads a text.
-        let mut text = TcpStream::connect(server.address()).expect("it listens");
+        // The gateway requires authentication before it reads the body.
+        let mut text = TcpStream::connect(server.address()).expect("server should accept connections");
         let head = b"POST /v3/kv/put HTTP/1.1\r\nHost: test\r\nContent-Length: 2000000\r\n\r\n{";
-        text.write_all(head).expect("it is sent");
+        text.write_all(head).expect("request should be sent");
         let limited = text.set_read_timeout(Some(Duration::from_secs(20)));
-        limited.expect("it can be set");
+        limited.expect("timeout should be set");
         let mut status = String::new();
         let read = BufReader::new(text).read_line(&mut status);
-        read.expect("it is answered");
+        read.expect("request should succeed");
         assert!(status.starts_with("HTTP/1.1 400"), "{status}");
 
-        // A large message may be the first one of a connection, if it comes with a token.
+        // The first message on a connection may be large if it carries a token.
         let token = log_in(&server.channel().await, "root").await;
         let put = PutRequest {
             key: "key".into(),
@@ -135,7 +136,7 @@ fn without_a_login_only_small_messages_are_read() {
             ..PutRequest::default()
         };
         let put = server.kv().await.put(with_token(&token, put)).await;
-        put.expect("a user may send that much");
+        put.expect("authenticated put should succeed");
     });
 }
 
@@ -150,8 +151,8 @@ fn a_connection_with_thousands_of_calls_and_no_login_is_closed() {
             count_messages(answer?).await
         };
         let mut watches: FuturesUnordered<_> = (0..2000).map(watch).collect();
-        let ended = watches.next().await.expect("there are many");
-        ended.expect_err("its connection is gone");
+        let ended = watches.next().await.expect("requests should be pending");
+        ended.expect_err("connection should be closed");
     });
 }
 
@@ -176,23 +177,23 @@ fn bursts_of_tiny_frames_without_a_login_leave_little_memory_taken() {
         [frame(1, 4, call, head), length].concat()
     }));
     burst.extend(calls.flat_map(|call| frame(0, 0, call, b"x").repeat(10_000)));
-    // The answer to this ping shows that all before it was read.
+    // The response to this ping shows that all earlier frames were read.
     burst.extend(frame(6, 0, 0, b"its ping"));
     let before = server.memory();
     let send = |_| {
-        let mut stream = TcpStream::connect(server.address()).expect("it listens");
-        stream.write_all(&burst).expect("it is sent");
+        let mut stream = TcpStream::connect(server.address()).expect("server should accept connections");
+        stream.write_all(&burst).expect("request should be sent");
         stream
     };
     let streams: Vec<_> = (0..CONNECTIONS).map(send).collect();
     for stream in &streams {
         let (mut stream, mut heard) = (BufReader::new(stream), Vec::new());
         while !heard.ends_with(b"its ping") {
-            assert_ne!(stream.read_until(b'g', &mut heard).expect("it is open"), 0);
+            assert_ne!(stream.read_until(b'g', &mut heard).expect("stream should be open"), 0);
         }
     }
     let taken = server.memory().saturating_sub(before) >> 20;
-    // Each burst takes 25 MiB if it is read at once.
+    // Each burst would use 25 MiB if it were read all at once.
     assert!(taken < 12 * CONNECTIONS, "{taken} MiB");
 }
 
@@ -205,17 +206,17 @@ fn refused_handshakes_dont_fill_the_log() {
     let address = server.client_url.trim_start_matches("https://");
     until("the port", || TcpStream::connect(address).is_ok());
     for _ in 0..200 {
-        let mut stream = TcpStream::connect(address).expect("it listens");
-        stream.write_all(b"no TLS!").expect("it is sent");
+        let mut stream = TcpStream::connect(address).expect("server should accept connections");
+        stream.write_all(b"no TLS!").expect("request should be sent");
         drop(std::io::copy(&mut stream, &mut std::io::sink()));
     }
-    let warnings = server.said().matches("is not accepted").count();
+    let warnings = server.said().matches("rejected client at").count();
     assert!((1..=120).contains(&warnings), "{warnings}");
 }
 
 #[test]
 fn p82_a_nested_transaction_costs_little_with_rights_and_without() {
-    // Requests get two election timeouts, and a busy machine needs that.
+    // The request timeout is twice the election timeout, and must be long on a busy host.
     let server = Server::ours_with(&["--election-timeout", "20000"]);
     block_on(async {
         let channel = server.channel().await;
@@ -225,10 +226,10 @@ fn p82_a_nested_transaction_costs_little_with_rights_and_without() {
         for (user, reason) in [("guest", "permission denied"), ("reader", "too many keys")] {
             let request = with_token(&log_in(&channel, user).await, nested(36, 2));
             let refused = KvClient::new(channel.clone()).txn(request).await;
-            let refused = refused.expect_err("it asks for too much");
+            let refused = refused.expect_err("transaction should be rejected");
             assert!(refused.message().contains(reason), "{refused}");
         }
-        // To walk through all of its ranges would take a minute.
+        // Scanning all of its ranges would take a minute.
         let seconds = seconds(&server) - before;
         assert!(seconds < 15, "{seconds} s");
     });
@@ -244,9 +245,9 @@ fn a_write_without_the_right_to_it_never_enters_the_log() {
             let page = http(server.address(), "/metrics");
             let name = "etcd_server_proposals_committed_total ";
             let line = page.lines().find_map(|line| line.strip_prefix(name));
-            line.expect("it is listed")
+            line.expect("field should be present")
                 .parse::<u64>()
-                .expect("a number")
+                .expect("value should be a number")
         };
         let before = proposals();
         for _ in 0..50 {
@@ -258,7 +259,7 @@ fn a_write_without_the_right_to_it_never_enters_the_log() {
                 .put(with_token(&token, put))
                 .await;
             assert_eq!(
-                put.expect_err("it has no right").code(),
+                put.expect_err("request should be denied").code(),
                 Code::PermissionDenied
             );
         }
@@ -266,11 +267,11 @@ fn a_write_without_the_right_to_it_never_enters_the_log() {
         for _ in 0..50 {
             let (name, key) = ("lock".into(), "lock/1".into());
             let locked = locks.lock(with_token(&token, LockRequest { name, lease: 1 }));
-            locked.await.expect_err("it has no right");
+            locked.await.expect_err("request should be denied");
             let unlocked = locks.unlock(with_token(&token, UnlockRequest { key }));
-            unlocked.await.expect_err("it has no right");
+            unlocked.await.expect_err("request should be denied");
         }
-        // The replica itself proposes something now and then.
+        // The replica occasionally makes its own proposals.
         assert!(proposals() - before < 25);
     });
 }
@@ -285,7 +286,7 @@ fn the_open_pages_name_no_key_and_no_user() {
             ..PutRequest::default()
         };
         let put = with_token(&log_in(&channel, "root").await, put);
-        KvClient::new(channel).put(put).await.expect("root may");
+        KvClient::new(channel).put(put).await.expect("root should be allowed to write");
     });
     for path in ["/health", "/version", "/metrics", "/debug/vars"] {
         let page = http(server.address(), path);
@@ -307,16 +308,16 @@ fn leases_count_in_the_quota() {
             leases.clone().lease_grant(request).await
         };
         for id in 1..=100 {
-            grant(id).await.expect("there is room");
+            grant(id).await.expect("write should succeed");
         }
-        let refused = grant(101).await.expect_err("the quota is used up");
+        let refused = grant(101).await.expect_err("quota should be exhausted");
         assert!(refused.message().contains("space exceeded"), "{refused}");
         let revoked = leases
             .clone()
             .lease_revoke(LeaseRevokeRequest { id: 1 })
             .await;
-        revoked.expect("it makes room");
-        grant(101).await.expect("there is room again");
+        revoked.expect("revoke should succeed");
+        grant(101).await.expect("write should succeed again");
     });
 }
 
@@ -335,7 +336,7 @@ fn values_that_are_kept_count_in_the_quota() {
             };
             kv.clone().put(put).await
         };
-        put(1 << 20).await.expect("there is room");
+        put(1 << 20).await.expect("write should succeed");
         let again = join_all([0; 50].map(put)).await;
         let stored = 1 + again.iter().filter(|put| put.is_ok()).count();
         assert_eq!(stored, QUOTA_MIB - 1);
@@ -349,16 +350,16 @@ fn a_member_that_lags_lets_no_former_root_manage_the_cluster() {
         let [near, far] = [three[0].channel().await, three[1].channel().await];
         fill(&near, 1).await;
         calm(three.iter().map(Server::client)).await;
-        let status = three[0].client().status(BOUND).await.expect("it answers");
-        let leads = status.leader == status.header.expect("it has one").member_id;
-        // Of two members, one doesn't lead.
+        let status = three[0].client().status(BOUND).await.expect("server should respond");
+        let leads = status.leader == status.header.expect("response should have a header").member_id;
+        // At least one of the two members is a follower.
         let (lagging, at_lagging, other) = match leads {
             true => (&three[1], far, near),
             false => (&three[0], near, far),
         };
         fill(&at_lagging, 1).await;
         let signal = |signal| kill_process(Pid::from_child(&lagging.child), signal);
-        signal(Signal::STOP).expect("it runs");
+        signal(Signal::STOP).expect("process should be running");
         fill(&other, 5000).await;
         add_users(&other).await;
 
@@ -367,9 +368,9 @@ fn a_member_that_lags_lets_no_former_root_manage_the_cluster() {
             revision: 2,
             physical: false,
         };
-        let resume = async { signal(Signal::CONT).expect("it runs") };
+        let resume = async { signal(Signal::CONT).expect("process should be running") };
         let (compacted, ()) = tokio::join!(biased; kv.compact(compaction), resume);
-        let refused = compacted.expect_err("everybody was root, and nobody is now");
+        let refused = compacted.expect_err("compaction should require authentication now");
         assert_eq!(refused.message(), "etcdserver: user name is empty");
     });
 }
@@ -380,11 +381,11 @@ fn open_pages_take_one_file_each_and_are_bounded() {
     let server = Server::ours_with(&["--listen-page-urls", &format!("http://{page}")]);
     block_on(async { fill(&server.channel().await, 1).await });
     let open = |_| {
-        let mut stream = TcpStream::connect(&page).expect("it listens");
+        let mut stream = TcpStream::connect(&page).expect("server should accept connections");
         let sent = stream.write_all(b"GET /frames HTTP/1.0\r\n\r\n");
-        sent.expect("it is sent");
+        sent.expect("request should be sent");
         let (mut stream, mut status) = (BufReader::new(stream), String::new());
-        stream.read_line(&mut status).expect("it is answered");
+        stream.read_line(&mut status).expect("request should succeed");
         (status.contains(" 200 "), stream)
     };
     let before = count(&server, "fd");
@@ -393,16 +394,16 @@ fn open_pages_take_one_file_each_and_are_bounded() {
     assert_eq!(pages.iter().filter(|(is_shown, _)| *is_shown).count(), 64);
 }
 
-/// jetcd cancels its watch, sends the end of its requests, and waits for the end of the answers.
+/// jetcd cancels its watch, closes the request stream, and waits for the response stream to end.
 #[test]
 fn a_stream_ends_with_its_last_request_and_its_last_watch() {
     let server = Server::ours();
     block_on(async {
         let requests = stream::iter(watch_and_cancel());
         let answer = call(server.channel().await, WATCH, "", requests).await;
-        let answers = count_messages(answer.expect("it is opened"));
+        let answers = count_messages(answer.expect("stream should open"));
         let answers = timeout(Duration::from_secs(20), answers).await;
-        assert_eq!(answers.expect("it ends").expect("it ends well"), 2);
+        assert_eq!(answers.expect("stream should end in time").expect("stream should end cleanly"), 2);
     });
 }
 
@@ -412,25 +413,25 @@ fn a_client_whose_small_messages_pile_up_gets_all_answers() {
     let server = Server::ours();
     block_on(async {
         server.channel().await;
-        let endpoint = Channel::from_shared(server.client_url.clone()).expect("it is a URL");
+        let endpoint = Channel::from_shared(server.client_url.clone()).expect("URL should be valid");
         let channel = endpoint
             .initial_stream_window_size(16 << 10)
             .connect()
             .await;
-        let channel = channel.expect("it listens");
+        let channel = channel.expect("server should accept connections");
         let renew = async |_| {
             let (sent, are_sent) = oneshot::channel::<()>();
             let renewals = stream::repeat(framed(&LeaseKeepAliveRequest { id: 1 }));
             let end = stream::once(async { drop(sent) }).filter_map(async |()| None);
             let renewals = renewals.take(MESSAGES).chain(end);
             let answer = call(channel.clone(), KEEP_ALIVE, "", renewals).await;
-            are_sent.await.expect_err("it is only dropped");
+            are_sent.await.expect_err("sender should only be dropped");
             answer
         };
-        // The answers to the second stream wait until those to the first one are read.
+        // Responses on the second stream are blocked until those on the first are read.
         for answer in join_all((0..2).map(renew)).await {
-            let answers = count_messages(answer.expect("it is opened")).await;
-            assert_eq!(answers.expect("it isn't cut off"), MESSAGES);
+            let answers = count_messages(answer.expect("stream should open")).await;
+            assert_eq!(answers.expect("stream should not be truncated"), MESSAGES);
         }
     });
 }

@@ -1,4 +1,5 @@
-//! Leases, locks and elections: the same story is told to a real etcd and to our server, and all answers must be equal.
+//! Runs the same lease, lock and election scenarios against a real etcd and our server. All
+//! responses must be equal.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
@@ -50,7 +51,7 @@ async fn leases(channel: Channel) -> Vec<String> {
     for request in [put("b", 7), put("a", 7), put("c", 99), put("d", 7)] {
         told.tell("put", kv.put(request).await);
     }
-    // The key leaves its lease, or keeps it.
+    // A put either detaches the key from its lease or keeps the lease.
     told.tell("release", kv.put(put("d", 0)).await);
     let kept = PutRequest {
         ignore_lease: true,
@@ -59,9 +60,9 @@ async fn leases(channel: Channel) -> Vec<String> {
     told.tell("keep", kv.put(kept).await);
     for (id, keys) in [(7, true), (-9, true), (7, false), (5, true)] {
         let left = lease.lease_time_to_live(LeaseTimeToLiveRequest { id, keys });
-        let mut left = left.await.expect("it is answered");
+        let mut left = left.await.expect("request should succeed");
         let answer = left.get_mut();
-        // etcd gives them in any order.
+        // etcd returns the keys in arbitrary order.
         answer.keys.sort_unstable();
         // A second or two may have passed.
         if (answer.granted_ttl - 3..=answer.granted_ttl).contains(&answer.ttl) {
@@ -71,7 +72,7 @@ async fn leases(channel: Channel) -> Vec<String> {
     }
     let requests = [7, 5].map(|id| LeaseKeepAliveRequest { id });
     let alive = lease.lease_keep_alive(tokio_stream::iter(requests)).await;
-    let mut alive = alive.expect("it is answered").into_inner();
+    let mut alive = alive.expect("request should succeed").into_inner();
     for _ in requests {
         let answer = alive.message().await.map(Response::new);
         told.tell("keep alive", answer);
@@ -87,7 +88,7 @@ async fn leases(channel: Channel) -> Vec<String> {
     told.tell("grant", lease.lease_grant(short).await);
     told.tell("put", kv.put(put("short", 3)).await);
     let is_there = async |kv: &mut KvClient<Channel>| {
-        let keys = kv.range(all()).await.expect("it is answered").into_inner();
+        let keys = kv.range(all()).await.expect("request should succeed").into_inner();
         keys.kvs.iter().any(|kv| kv.key == "short")
     };
     let gone = async {
@@ -95,7 +96,7 @@ async fn leases(channel: Channel) -> Vec<String> {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, gone).await.expect("the lease ends");
+    timeout(PATIENCE, gone).await.expect("lease should expire");
     told.tell("after its end", kv.range(all()).await);
     told.answers
 }
@@ -119,7 +120,7 @@ async fn locks(channel: Channel) -> Vec<String> {
     told.tell("lock again", lock.lock(request(1)).await);
     told.tell("without a lease", lock.lock(request(77)).await);
 
-    // The second waits for the first. It is there when its key is.
+    // The second client waits for the first. It is in the queue once its key exists.
     let mut second = tokio::spawn({
         let mut lock = lock.clone();
         async move { lock.lock(request(2)).await }
@@ -130,7 +131,7 @@ async fn locks(channel: Channel) -> Vec<String> {
             .await
             .is_err()
     );
-    // The third gives up, and leaves nothing.
+    // The third client cancels, which removes its key.
     let mut third = tokio::spawn({
         let mut lock = lock.clone();
         async move { lock.lock(request(3)).await }
@@ -148,7 +149,7 @@ async fn locks(channel: Channel) -> Vec<String> {
         key: format!("door/{lease}").into(),
     };
     told.tell("unlock", lock.unlock(key("1")).await);
-    told.tell("the second", second.await.expect("it ends"));
+    told.tell("the second", second.await.expect("task should not panic"));
     told.tell("unlock", lock.unlock(key("2")).await);
     told.tell("unlock again", lock.unlock(key("2")).await);
     let nothing = UnlockRequest::default();
@@ -162,7 +163,7 @@ async fn wait_for_keys(kv: &mut KvClient<Channel>, count: i64) {
         while kv
             .range(all())
             .await
-            .expect("it is answered")
+            .expect("request should succeed")
             .into_inner()
             .count
             != count
@@ -171,7 +172,7 @@ async fn wait_for_keys(kv: &mut KvClient<Channel>, count: i64) {
         }
     };
     let waited = timeout(PATIENCE, wait).await;
-    waited.unwrap_or_else(|_| panic!("there never are {count} keys"));
+    waited.unwrap_or_else(|_| panic!("timed out waiting for {count} keys"));
 }
 
 async fn elections(channel: Channel) -> Vec<String> {
@@ -190,7 +191,7 @@ async fn elections(channel: Channel) -> Vec<String> {
         name: "crown".into(),
     };
     told.tell("nobody", election.leader(name()).await);
-    // etcd answers this only once there is a leader.
+    // etcd does not respond until the election has a leader.
     let observed = tokio::spawn({
         let mut election = election.clone();
         async move { election.observe(name()).await }
@@ -201,11 +202,11 @@ async fn elections(channel: Channel) -> Vec<String> {
         value: value.into(),
     };
     let first = election.campaign(campaign(1, "ann")).await;
-    let first = first.expect("nobody is before it").into_inner();
+    let first = first.expect("first campaign should win").into_inner();
     told.tell("elected", Ok(Response::new(first.clone())));
     told.tell("leader", election.leader(name()).await);
-    let observed = observed.await.expect("it ends");
-    let mut observed = observed.expect("it is answered").into_inner();
+    let observed = observed.await.expect("task should not panic");
+    let mut observed = observed.expect("request should succeed").into_inner();
     let seen = observed.message().await.map(Response::new);
     told.tell("observed", seen);
 
@@ -228,7 +229,7 @@ async fn elections(channel: Channel) -> Vec<String> {
         leader: first.leader.clone(),
     };
     told.tell("resign", election.resign(resign()).await);
-    told.tell("the second", second.await.expect("it ends"));
+    told.tell("the second", second.await.expect("task should not panic"));
     let seen = observed.message().await.map(Response::new);
     told.tell("observed", seen);
     told.tell("resign again", election.resign(resign()).await);

@@ -1,4 +1,5 @@
-//! `lock`, `elect` and `lease` outlive servers, end by signals, and say when their lease is lost.
+//! `lock`, `elect` and `lease` must survive server failures, handle signals and report a lost
+//! lease.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
@@ -10,7 +11,7 @@ use crate::bound::{BOUND, ended};
 use crate::common::Server;
 use crate::ctl::{after, ctl, soon, text, until};
 
-/// A command that runs beside the test. It is killed when this value is dropped.
+/// A command running in the background, which is killed on drop.
 struct Running {
     process: Option<Child>,
     printed: Receiver<String>,
@@ -24,8 +25,8 @@ impl Running {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("the program starts");
-        let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
+            .expect("process should start");
+        let lines = BufReader::new(process.stdout.take().expect("stream should be piped")).lines();
         let (sender, printed) = channel();
         std::thread::spawn(move || {
             lines
@@ -38,17 +39,17 @@ impl Running {
 
     fn line(&mut self) -> String {
         let line = self.printed.recv_timeout(BOUND);
-        line.expect("it prints a line")
+        line.expect("command should print a line")
     }
 
     fn signal(&self, signal: Signal) {
-        let process = self.process.as_ref().expect("it hasn't ended");
-        kill_process(Pid::from_child(process), signal).expect("it runs");
+        let process = self.process.as_ref().expect("process should be running");
+        kill_process(Pid::from_child(process), signal).expect("process should be running");
     }
 
-    /// Waits for its end. Returns the exit code, and what it said on standard error.
+    /// Waits for the command to exit, and returns its exit code and standard error.
     fn end(mut self) -> (Option<i32>, String) {
-        let process = self.process.take().expect("it hasn't ended");
+        let process = self.process.take().expect("process should be running");
         let output = ended(process, BOUND);
         (output.status.code(), text(&output.stderr))
     }
@@ -82,7 +83,7 @@ fn a_lock_is_held_while_its_command_runs() {
     assert!(printed.starts_with("door/"), "{output:?}");
     assert!(printed.ends_with(" 2\n"), "{printed}");
     assert_eq!(output.status.code(), Some(7), "{output:?}");
-    // Nothing of it is left.
+    // Neither the key nor the lease remains.
     assert_eq!(keys(&server), Vec::<String>::new());
     let leases = soon(&server.client_url, &["lease", "list"]);
     assert_eq!(leases, "found 0 leases\n");
@@ -99,13 +100,13 @@ fn those_who_wait_have_their_turn_when_the_holder_is_stopped() {
         assert!(key.starts_with("name/"), "{key}");
         assert_eq!(first.line(), value.unwrap_or_default());
         let mut second = Running::start(&server.client_url, &args);
-        until("two who want it", || keys(&server).len() == 2);
+        until("two contenders", || keys(&server).len() == 2);
         let third = Running::start(&server.client_url, &args);
-        until("three who want it", || keys(&server).len() == 3);
+        until("three contenders", || keys(&server).len() == 3);
 
-        // Whoever is stopped while it waits leaves the queue.
+        // A client that is interrupted while waiting leaves the queue.
         third.signal(Signal::INT);
-        let stopped = "little-raft: stopped before its turn came\n";
+        let stopped = "little-raft: interrupted while waiting for the lock or leadership\n";
         assert_eq!(third.end(), (Some(1), stopped.into()));
         first.signal(Signal::TERM);
         assert_eq!(first.end(), (Some(0), String::new()));
@@ -138,11 +139,11 @@ fn a_lost_lock_ends_its_command() {
     let args = ["lock", "door", "--ttl=3", "sh", "-c", inside];
     let mut holder = Running::start(&server.client_url, &args);
     let key = holder.line();
-    let lease = key.strip_prefix("door/").expect("its key");
+    let lease = key.strip_prefix("door/").expect("key should start with the lock name");
     soon(&server.client_url, &["lease", "revoke", lease]);
     let (code, said) = holder.end();
     assert_eq!(code, Some(1), "{said}");
-    let lost = "session expired: the lease has ended; others may hold it now";
+    let lost = "session expired: the lease expired or was revoked";
     assert!(said.contains(lost), "{said}");
 }
 
@@ -152,7 +153,7 @@ fn a_lease_is_kept_alive_when_its_server_is_killed() {
     let urls: Vec<&str> = servers.iter().map(|server| server.client_url.as_str()).collect();
     let all = urls.join(",");
     let granted = soon(&all, &["lease", "grant", "9"]);
-    let id = after(&granted, "lease ").split(' ').next().expect("an ID");
+    let id = after(&granted, "lease ").split(' ').next().expect("output should contain an ID");
     let mut keeper = Running::start(&all, &["lease", "keep-alive", id]);
     let kept = format!("lease {id} keepalived with TTL(9)");
     assert_eq!(keeper.line(), kept);

@@ -1,5 +1,5 @@
-//! Long requests beside short ones: while a server sorts or deletes very many keys, a put of another client waits about
-//! as long as on etcd, in the same run.
+//! While the server sorts or deletes many keys, the latency of another client's puts must be
+//! comparable to etcd's in the same run.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
@@ -19,11 +19,11 @@ use crate::common::Server;
 use crate::common::skipped::skipped;
 
 const KEYS: usize = 30_000;
-/// The most puts that etcd takes in one transaction.
+/// etcd's limit on operations per transaction.
 const PUTS: usize = 128;
-/// More reads at once than the server has threads for all clients.
+/// More concurrent reads than the server has client threads.
 const READS: usize = 8;
-/// A busy machine holds up any put for so long.
+/// The latency that any put may see on a busy host.
 const NOISE: Duration = Duration::from_millis(300);
 
 fn put(key: String) -> PutRequest {
@@ -46,12 +46,13 @@ async fn fill(server: &Server) {
             ..TxnRequest::default()
         };
         let mut kv = kv.clone();
-        transactions.spawn(async move { kv.txn(request).await.expect("there is room") });
+        transactions.spawn(async move { kv.txn(request).await.expect("write should succeed") });
     }
     transactions.join_all().await;
 }
 
-/// Sorts all keys by their values, also in transactions. The answer is small, so that only the server has much to do.
+/// Sorts all keys by value, both directly and in transactions. The response is small, so that the
+/// load falls on the server only.
 async fn sort(server: &Server) {
     let mut reads = JoinSet::new();
     for number in 0..READS {
@@ -72,8 +73,8 @@ async fn sort(server: &Server) {
         };
         reads.spawn(async move {
             match number % 2 {
-                0 => drop(kv.range(request).await.expect("it is read")),
-                _ => drop(kv.txn(txn).await.expect("it is read")),
+                0 => drop(kv.range(request).await.expect("read should succeed")),
+                _ => drop(kv.txn(txn).await.expect("read should succeed")),
             }
         });
     }
@@ -87,11 +88,11 @@ async fn delete(server: &Server) {
         prev_kv: false,
     };
     let deleted = server.kv().await.delete_range(request).await;
-    let deleted = deleted.expect("it is deleted").into_inner().deleted;
+    let deleted = deleted.expect("delete should succeed").into_inner().deleted;
     assert!(deleted >= KEYS as i64, "{deleted}");
 }
 
-/// Returns the longest time that a put takes while `long` is under way.
+/// Returns the maximum put latency while `long` is running.
 async fn longest_put(server: &Server, long: impl Future<Output = ()>) -> Duration {
     let mut kv = server.kv().await;
     let (ended, has_ended) = watch::channel(false);
@@ -99,29 +100,29 @@ async fn longest_put(server: &Server, long: impl Future<Output = ()>) -> Duratio
         let mut longest = Duration::ZERO;
         while !*has_ended.borrow() {
             let begun = Instant::now();
-            kv.put(put("other".into())).await.expect("it is put");
+            kv.put(put("other".into())).await.expect("put should succeed");
             longest = longest.max(begun.elapsed());
         }
         longest
     });
     long.await;
     ended.send_replace(true);
-    puts.await.expect("no panic")
+    puts.await.expect("task should not panic")
 }
 
 #[test]
 fn a_put_waits_for_long_requests_about_as_long_as_on_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     block_on(async {
         let etcd = longest_waits(Server::etcd(Path::new(&etcd))).await;
         let mut all = Vec::new();
-        // Other programs can only make a wait longer, so one good run is enough.
+        // Noise can only increase latency, so one good run is enough.
         for _ in 0..3 {
             let ours = longest_waits(Server::ours()).await;
-            println!("beside reads and beside a deletion, on etcd and here: {etcd:?}, {ours:?}");
-            // Tests run a build that isn't optimized, so it may take longer than a release does.
+            println!("maximum latency during reads and deletion: etcd {etcd:?}, ours {ours:?}");
+            // Allow extra time, because tests use an unoptimized build.
             if (0..2).all(|at| ours[at] <= 3 * etcd[at].max(NOISE)) {
                 return;
             }
@@ -131,21 +132,21 @@ fn a_put_waits_for_long_requests_about_as_long_as_on_etcd() {
     });
 }
 
-/// Returns the longest waits of a put: beside reads, and beside a deletion.
+/// Returns the maximum put latency during reads and during a deletion.
 async fn longest_waits(server: Server) -> [Duration; 2] {
     fill(&server).await;
     let beside_reads = longest_put(&server, sort(&server)).await;
     [beside_reads, longest_put(&server, delete(&server)).await]
 }
 
-/// Returns the most memory that a server has had.
+/// Returns the server's peak resident memory in KiB.
 #[cfg(target_os = "linux")]
 fn memory_kb(server: &Server) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.child.id()));
-    let status = status.expect("it runs");
+    let status = status.expect("process should be running");
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let peak = peak.expect("it is listed").trim_end_matches("kB").trim();
-    peak.parse().expect("it is a number")
+    let peak = peak.expect("field should be present").trim_end_matches("kB").trim();
+    peak.parse().expect("value should be a number")
 }
 
 /// Each of these requests reads all values, and returns one key.
@@ -162,13 +163,13 @@ fn sorting_all_values_takes_no_memory_for_all_of_them() {
                 value: vec![b'x'; 1 << 20].into(),
                 ..put(format!("many/{number}"))
             };
-            kv.put(put).await.expect("there is room");
+            kv.put(put).await.expect("write should succeed");
         }
         let before = memory_kb(&server);
         sort(&server).await;
         sort(&server).await;
         let taken = (memory_kb(&server) - before) >> 10;
-        println!("{taken} MiB were taken");
+        println!("{taken} MiB of additional memory");
         assert!(taken < 4 * MEGABYTES, "{taken} MiB");
     });
 }

@@ -1,6 +1,6 @@
-//! What users see of the program. Most of these tests start servers as processes of their own.
+//! End-to-end tests of the `little-raft` binary, most of which start servers as child processes.
 //!
-//! They are one program, because each one takes long to link. Those in `load` keep a machine busy, and have their own.
+//! They share one test binary because linking is slow. The CPU-heavy tests are in `load`.
 
 mod archive;
 mod auth;

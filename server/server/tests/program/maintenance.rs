@@ -1,4 +1,4 @@
-//! What operators ask a server for: its health, checksums, alarms, and the end of old revisions.
+//! Maintenance operations: health checks, hashes, alarms and compaction.
 
 use std::time::Duration;
 
@@ -49,11 +49,11 @@ fn a_server_that_lost_its_majority_lives_but_is_not_ready() {
     block_on(async {
         let mut health = HealthClient::new(one.channel().await);
         let all = HealthCheckRequest::default();
-        let now = health.check(all).await.expect("it answers").into_inner();
-        assert_eq!(now.status(), ServingStatus::Serving, "it says so for good");
+        let now = health.check(all).await.expect("server should respond").into_inner();
+        assert_eq!(now.status(), ServingStatus::Serving, "gRPC health should always report serving");
         let service = "etcdserverpb.Unknown".into();
         let unknown = health.check(HealthCheckRequest { service }).await;
-        assert_eq!(unknown.expect_err("there is none").code(), Code::NotFound);
+        assert_eq!(unknown.expect_err("unknown service should be rejected").code(), Code::NotFound);
     });
     let ready = one.page("/readyz");
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
@@ -78,10 +78,10 @@ fn who_watches_the_health_of_a_server_does_not_hold_up_its_stop() {
     block_on(async {
         let mut health = HealthClient::new(server.channel().await);
         let watch = health.watch(HealthCheckRequest::default()).await;
-        let mut watch = watch.expect("it is served").into_inner();
-        watch.message().await.expect("it begins");
-        kill_process(Pid::from_child(&server.child), Signal::TERM).expect("it runs");
-        let rest = watch.message().await.expect("it is not cut off");
+        let mut watch = watch.expect("health watch should start").into_inner();
+        watch.message().await.expect("stream should start");
+        kill_process(Pid::from_child(&server.child), Signal::TERM).expect("process should be running");
+        let rest = watch.message().await.expect("stream should end cleanly");
         assert_eq!(rest, None);
     });
 }
@@ -95,7 +95,7 @@ fn members_have_the_same_checksum_of_the_same_revisions() {
         soon(&endpoints, &["put", "key", value]);
     }
     for server in &servers {
-        // Now it has applied both.
+        // The read ensures that this server has applied both writes.
         soon(&server.client_url, &["get", "key"]);
     }
     let hashes = |revision: &str| {
@@ -144,7 +144,7 @@ fn old_revisions_go_by_themselves_after_their_time() {
             revision: 0,
             ..first
         };
-        let kept = kv.range(newest).await.expect("it is kept").into_inner();
+        let kept = kv.range(newest).await.expect("latest revision should be readable").into_inner();
         assert_eq!(kept.kvs[0].value, "3");
     });
     let done = soon(&server.client_url, &["defrag"]);
@@ -163,7 +163,7 @@ fn a_server_that_is_killed_while_its_file_shrinks_keeps_everything() {
                 value: vec![b'x'; 500_000].into(),
                 ..PutRequest::default()
             };
-            kv.put(put).await.expect("it is stored");
+            kv.put(put).await.expect("put should succeed");
         }
     });
     let url = server.client_url.clone();
@@ -174,10 +174,10 @@ fn a_server_that_is_killed_while_its_file_shrinks_keeps_everything() {
             let url = url.clone();
             move || ctl(&["--endpoints", &url, "defrag"])
         });
-        // The copy is at another place each time.
+        // Interrupt the copy at a different point each time.
         std::thread::sleep(Duration::from_millis(pause));
         server.kill();
-        drop(asked.join().expect("no panic"));
+        drop(asked.join().expect("task should not panic"));
         server.restart();
         assert_eq!(hash(), before);
     }
@@ -242,7 +242,7 @@ fn an_alarm_ends_when_smaller_writes_fit() {
     }
 }
 
-/// Operators make space, and then disarm what they find.
+/// Operators first free up space and then disarm the alarm.
 #[test]
 fn an_alarm_can_be_disarmed_after_its_cause_has_gone() {
     let server = Server::ours_with(&["--quota-backend-bytes=10000"]);
@@ -264,12 +264,12 @@ fn a_check_writes_at_its_rate_and_leaves_no_keys() {
     soon(&server.client_url, &["put", "key", "x"]);
     let checked = run(&["check", "perf", "--duration=500ms"]);
     let shown = text(&checked.stdout);
-    // A busy machine may fail the check.
+    // The check itself may fail on a busy host.
     assert!(shown.contains("Throughput is "), "{checked:?}");
     let left = soon(&server.client_url, &["get", "", "--prefix", "--keys-only"]);
     assert_eq!(left.trim(), "key");
     let refused = run(&["check", "perf", "--prefix=k"]);
-    assert_eq!(refused.status.code(), Some(2), "its keys would be lost");
+    assert_eq!(refused.status.code(), Some(2), "existing keys must not be deleted");
 }
 
 #[test]
@@ -286,14 +286,14 @@ fn a_socket_serves_programs_on_this_machine_also_after_a_kill() {
     assert_eq!(soon(&url, &["get", "key"]), "key\nx\n");
 }
 
-/// Tools divide by it.
+/// Some tools divide by the size.
 #[test]
 fn an_empty_store_has_a_size() {
     let server = Server::ours();
     block_on(async {
         let mut maintenance = MaintenanceClient::new(server.channel().await);
         let status = maintenance.status(StatusRequest {}).await;
-        let status = status.expect("it answers").into_inner();
+        let status = status.expect("server should respond").into_inner();
         let in_use = status.db_size_in_use;
         assert!(0 < in_use && in_use <= status.db_size, "{in_use}");
     });

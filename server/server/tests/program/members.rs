@@ -44,13 +44,13 @@ fn soon(endpoints: &str, args: &[&str]) -> String {
         said = output.status.success().then(|| text(&output.stdout));
         said.is_some()
     });
-    said.expect("waited for")
+    said.expect("wait should have set a value")
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < TIMEOUT, "waited in vain for {what}");
+        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -80,11 +80,11 @@ fn leader(endpoints: &str) -> Option<String> {
 
 fn ended(server: &mut Server) -> Option<i32> {
     let mut status = None;
-    until("the server ends", || {
-        status = server.child.try_wait().expect("it can be waited for");
+    until("the server to exit", || {
+        status = server.child.try_wait().expect("failed to wait for the process");
         status.is_some()
     });
-    status.expect("waited for").code()
+    status.expect("wait should have set a value").code()
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_member_is_added_catches_up_and_is_removed() {
     for n in 0..20 {
         soon(&all, &["put", &format!("key{n}"), "x"]);
     }
-    until("all are known", || {
+    until("all members to publish their URLs", || {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
 
@@ -109,21 +109,21 @@ fn a_member_is_added_catches_up_and_is_removed() {
         added.contains("ETCD_INITIAL_CLUSTER_STATE=\"existing\""),
         "{added}"
     );
-    let unstarted = row(&all, &peer).expect("it is listed");
+    let unstarted = row(&all, &peer).expect("member should be listed");
     assert_eq!(unstarted[1..3], ["unstarted", ""]);
     // The list shows the name only once the member has started. The member starts with the printed flags.
     let mut four = Server::joining("four", &peer, &cluster, &[]);
-    until("it votes", || is_voter(&all, &peer));
+    until("the new member to become a voter", || is_voter(&all, &peer));
     assert_eq!(done(&four.client_url, &["get", "key7"]), "key7\nx\n");
-    let listed = row(&four.client_url, &peer).expect("it is listed");
+    let listed = row(&four.client_url, &peer).expect("member should be listed");
     assert_eq!(listed[1..5], ["started", "four", &peer, &four.client_url]);
-    assert_eq!(members(&four.client_url), members(&all), "all say the same");
+    assert_eq!(members(&four.client_url), members(&all), "all members should agree");
 
     // It keeps its identity after a restart, also with the flags of an initial member.
     four.kill();
     four.set_flag("--initial-cluster-state", "new");
     four.restart();
-    until("it is back", || {
+    until("the member to restart", || {
         ctl(&four.client_url, &["get", "key7"]).status.success()
     });
 
@@ -135,7 +135,7 @@ fn a_member_is_added_catches_up_and_is_removed() {
     assert_eq!(ended(&mut four), Some(0), "{}", four.said());
     assert!(
         four.said()
-            .contains("was removed from its cluster for good"),
+            .contains("was permanently removed from the cluster"),
         "{}",
         four.said()
     );
@@ -146,19 +146,19 @@ fn a_member_is_added_catches_up_and_is_removed() {
     // A server with an empty directory joins under the old address, and so with the old id.
     drop(four);
     done(&all, &["member", "add", "again", "--peer-urls", &peer]);
-    assert_eq!(row(&all, &peer).expect("it is listed")[1], "unstarted");
+    assert_eq!(row(&all, &peer).expect("member should be listed")[1], "unstarted");
     let again = Server::joining("again", &peer, &cluster, &[]);
-    until("it votes", || is_voter(&all, &peer));
+    until("the new member to become a voter", || is_voter(&all, &peer));
     assert_eq!(done(&again.client_url, &["get", "key7"]), "key7\nx\n");
 }
 
-/// As with etcd, whose service units often contain these flags only for the first start.
+/// As with etcd, service units often contain these flags only for the first start.
 #[test]
 fn who_has_begun_goes_on_without_the_flags_it_was_bootstrapped_with() {
     let mut three = Server::three_with(&["--initial-cluster-token", "own"]);
     let all = endpoints(&three[..2].iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
-    until("all are known", || {
+    until("all members to publish their URLs", || {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
     let before = members(&all);
@@ -173,25 +173,25 @@ fn who_has_begun_goes_on_without_the_flags_it_was_bootstrapped_with() {
     assert_eq!(members(&last.client_url), before);
 }
 
-/// The returning member does not know the new leader's address, and only that leader can tell it.
+/// The returning member can learn the new leader's address only from that leader.
 #[test]
 fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
     let mut three = Server::three();
     let all = endpoints(&three[..2].iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
-    until("all are known", || {
+    until("all members to publish their URLs", || {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
     three[2].kill();
     let peer = format!("http://127.0.0.1:{}", free_port());
-    // The lost one may have led.
+    // The killed member may have been the leader.
     let add = ["--command-timeout=20s", "member", "add", "four"];
     done(&all, &[&add[..], &["--peer-urls", &peer]].concat());
     let cluster = three[0].flag("--initial-cluster");
     let four = Server::joining("four", &peer, &cluster, &[]);
-    until("it votes", || is_voter(&all, &peer));
-    let id = row(&all, &peer).expect("it is listed").swap_remove(0);
-    until("it leads", || {
+    until("the new member to become a voter", || is_voter(&all, &peer));
+    let id = row(&all, &peer).expect("member should be listed").swap_remove(0);
+    until("the new member to become leader", || {
         ctl(&all, &["move-leader", &id]);
         leader(&all).as_ref() == Some(&id)
     });
@@ -206,9 +206,9 @@ fn an_initial_member_that_lost_its_disk_is_replaced_under_its_address() {
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
     let peer = three[2].flag("--listen-peer-urls");
-    let id = row(&all, &peer).expect("it is listed").swap_remove(0);
+    let id = row(&all, &peer).expect("member should be listed").swap_remove(0);
     three[2].kill();
-    std::fs::remove_dir_all(three[2].flag("--data-dir")).expect("it is there");
+    std::fs::remove_dir_all(three[2].flag("--data-dir")).expect("path should exist");
     done(&all, &["--command-timeout=20s", "member", "remove", &id]);
     done(
         &all,
@@ -223,7 +223,7 @@ fn an_initial_member_that_lost_its_disk_is_replaced_under_its_address() {
     );
     three[2].set_flag("--initial-cluster-state", "existing");
     three[2].restart();
-    until("it votes", || is_voter(&all, &peer));
+    until("the new member to become a voter", || is_voter(&all, &peer));
     assert_eq!(soon(&three[2].client_url, &["get", "key"]), "key\nx\n");
 }
 
@@ -238,7 +238,7 @@ fn a_learner_is_promoted_leadership_moves_and_a_member_moves() {
         &["member", "add", "four", "--learner", "--peer-urls", &peer],
     );
     assert!(added.contains(" added as learner to cluster "), "{added}");
-    let id = row(&all, &peer).expect("it is listed").swap_remove(0);
+    let id = row(&all, &peer).expect("member should be listed").swap_remove(0);
     let refused = ctl(&all, &["member", "promote", &id]);
     let said = text(&refused.stderr);
     assert!(
@@ -254,10 +254,10 @@ fn a_learner_is_promoted_leadership_moves_and_a_member_moves() {
         promoted.contains(&format!("Member {id:>16} promoted in cluster")),
         "{promoted}"
     );
-    until("it is started, and votes", || is_voter(&all, &peer));
+    until("the new member to become a voter", || is_voter(&all, &peer));
 
     let all = endpoints(&[&three[0], &three[1], &three[2], &four]);
-    let from = leader(&all).expect("somebody leads");
+    let from = leader(&all).expect("cluster should have a leader");
     let moved = soon(&all, &["move-leader", &id]);
     assert_eq!(
         moved,
@@ -280,10 +280,10 @@ fn a_learner_is_promoted_leadership_moves_and_a_member_moves() {
     four.set_flag("--initial-advertise-peer-urls", &new_peer);
     four.set_flag("--initial-cluster", &format!("{cluster},four={new_peer}"));
     four.restart();
-    until("it is back", || {
+    until("the member to restart", || {
         ctl(&four.client_url, &["get", "key"]).status.success()
     });
-    assert_eq!(row(&all, &new_peer).expect("it is listed")[0], id);
+    assert_eq!(row(&all, &new_peer).expect("member should be listed")[0], id);
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn timing_is_changed_for_all() {
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     let first = soon(&all, &["timing", "get"]);
     assert!(
-        first.starts_with("heartbeat 50ms, election 400ms (this replica's flags"),
+        first.starts_with("heartbeat 50ms, election 400ms (from this replica's flags"),
         "{first}"
     );
     let set = done(
@@ -321,7 +321,7 @@ fn wrong_arguments_are_named() {
     let server = Server::ours();
     let all = endpoints(&[&server]);
     soon(&all, &["put", "key", "x"]);
-    until("it is known", || members(&all)[0][4].starts_with("http"));
+    until("the member to publish its URL", || members(&all)[0][4].starts_with("http"));
     let (own, peer) = (
         members(&all)[0][0].clone(),
         server.flag("--listen-peer-urls"),
@@ -331,7 +331,7 @@ fn wrong_arguments_are_named() {
         (
             &["member", "remove", "77"],
             1,
-            "etcdserver: member not found: 77; `member list` tells the IDs",
+            "etcdserver: member not found: 77; run `member list` to see the IDs",
         ),
         (
             &["member", "promote", "77"],
@@ -341,7 +341,7 @@ fn wrong_arguments_are_named() {
         (
             &["member", "update", "77", "--peer-urls=http://h:1"],
             1,
-            "etcdserver: member not found: 77 http://h:1; `member list` tells the IDs",
+            "etcdserver: member not found: 77 http://h:1; run `member list` to see the IDs",
         ),
         (
             &["member", "promote", &own],
@@ -361,7 +361,7 @@ fn wrong_arguments_are_named() {
         (
             &["member", "add", "x", "--peer-urls=nonsense"],
             1,
-            "etcdserver: given member URLs are invalid: x nonsense; one is wanted, like http://10.0.0.4:2380",
+            "etcdserver: given member URLs are invalid: x nonsense; expected a single URL such as http://10.0.0.4:2380",
         ),
         (
             &["member", "add", "x", "--peer-urls=http://10.0.0.256:1"],
@@ -393,34 +393,34 @@ fn wrong_arguments_are_named() {
         (
             &["move-leader", "77"],
             1,
-            "etcdserver: bad leader transferee: 77; it must be the ID of a voter with data",
+            "etcdserver: bad leader transferee: 77; the target must be a voter that is not a witness",
         ),
         (&["move-leader", "x"], 2, "bad member ID arg \"x\""),
         (&["timing", "set"], 2, "--heartbeat"),
         (
             &["timing", "set", "--heartbeat=fast"],
             2,
-            "write it like 500ms, 5s or 1m",
+            "expected a duration such as 500ms, 5s or 1m",
         ),
         (
             &["timing", "set", "--heartbeat=0s"],
             2,
-            "it must be above zero",
+            "must be greater than zero",
         ),
         (
             &["timing", "set", "--heartbeat=50"],
             2,
-            "write it with its unit, like 50ms",
+            "missing unit (for example, 50ms)",
         ),
         (
             &["timing", "set", "--heartbeat=100ms"],
             1,
-            "the election timeout 400ms must be at least five times the heartbeat 100ms, else a lost heartbeat is an election; nothing was changed",
+            "the election timeout 400ms must be at least five times the heartbeat interval 100ms, so that a lost heartbeat does not trigger an election; nothing was changed",
         ),
         (
             &["timing", "set", "--election=1000m"],
             1,
-            "it may be 600s at most; nothing was changed",
+            "is out of range (at most 600s); nothing was changed",
         ),
         (
             &["timing", "set", "--heartbeat=1ms", "--election=5ms"],
@@ -441,19 +441,19 @@ fn wrong_arguments_are_named() {
     }
 }
 
-/// A majority of the remaining voters must be running. So a dead member can be removed, but not one that the majority
-/// needs.
+/// A majority of the remaining voters must be running, so a dead member can be removed but a member
+/// needed for the quorum cannot.
 #[test]
 fn a_removal_that_would_cost_the_majority_is_refused() {
     let mut three = Server::three();
     let all = endpoints(&[&three[0], &three[1]]);
     soon(&all, &["put", "key", "x"]);
-    until("all are known", || {
+    until("all members to publish their URLs", || {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
     let id = |server: &Server| {
         row(&all, &server.flag("--listen-peer-urls"))
-            .expect("listed")
+            .expect("member should be listed")
             .swap_remove(0)
     };
     let (needed, dead) = (id(&three[1]), id(&three[2]));
@@ -468,17 +468,17 @@ fn a_removal_that_would_cost_the_majority_is_refused() {
     soon(&all, &["member", "remove", &dead]);
     assert_eq!(members(&all).len(), 2);
 
-    // The server that receives the request can remove itself, and still answers.
+    // A server can remove itself and still respond to the request.
     done(&three[1].client_url, &["member", "remove", &needed]);
     assert_eq!(ended(&mut three[1]), Some(0), "{}", three[1].said());
     assert_eq!(members(&three[0].client_url).len(), 1);
 }
 
-/// The newcomer learns from the snapshot that it is a member, and gets it slowly here.
+/// A new member learns of its membership from the snapshot, which this test delivers slowly.
 #[test]
 fn who_waits_for_a_snapshot_is_not_told_to_be_added() {
     if Command::new("strace").arg("-V").output().is_err() {
-        return skipped("there is no strace");
+        return skipped("strace is not installed");
     }
     let server = Server::ours_with(&["--snapshot-count=1"]);
     let value = "x".repeat(100 << 10);
@@ -519,22 +519,23 @@ fn who_waits_for_a_snapshot_is_not_told_to_be_added() {
         .args(["--listen-client-urls", &client, "--data-dir"])
         .arg(folder.0.join("data"))
         .stdin(Stdio::piped())
-        .stderr(std::fs::File::create(&log).expect("it can be made"))
+        .stderr(std::fs::File::create(&log).expect("file should be created"))
         .spawn()
-        .expect("strace starts");
-    let said = || std::fs::read_to_string(&log).expect("it is there");
-    until("it says so", || {
-        said().contains("waits for the data that the leader")
+        .expect("strace should start");
+    let said = || std::fs::read_to_string(&log).expect("path should exist");
+    until("the log message", || {
+        said().contains("waiting for a snapshot from the leader")
     });
-    // Until it hears the leader, it can't know. The first warning would come two seconds after its start.
+    // It cannot know before the leader contacts it. The first warning would be logged two seconds
+    // after startup.
     std::thread::sleep(std::time::Duration::from_secs(2));
     let all = said();
     let (_, since) = all
-        .split_once("waits for the data")
-        .expect("it has said so");
-    assert!(!since.contains("no member of the cluster yet"), "{all}");
+        .split_once("waiting for a snapshot")
+        .expect("log should contain the message");
+    assert!(!since.contains("waiting to be added to the cluster"), "{all}");
     drop(newcomer.stdin.take());
-    newcomer.wait().expect("it ends with its input");
+    newcomer.wait().expect("process should exit when stdin closes");
 }
 
 #[test]
@@ -544,16 +545,16 @@ fn who_joins_says_what_it_waits_for() {
     let peer = format!("http://127.0.0.1:{}", free_port());
     let cluster = server.flag("--initial-cluster");
     let joiner = Server::joining("two", &peer, &cluster, &[]);
-    until("it says so", || {
+    until("the log message", || {
         joiner
             .said()
-            .contains("no member of the cluster yet, and waits: add it with")
+            .contains("waiting to be added to the cluster; run")
     });
     done(
         &server.client_url,
         &["member", "add", "two", "--peer-urls", &peer],
     );
-    until("it votes", || is_voter(&server.client_url, &peer));
+    until("the new member to become a voter", || is_voter(&server.client_url, &peer));
     assert_eq!(soon(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     // The only member that this server knows does not exist.
@@ -567,19 +568,20 @@ fn who_joins_says_what_it_waits_for() {
     assert_eq!(ended(&mut lost), Some(1));
     let said = lost.said();
     assert!(
-        said.contains("no member of the group to join has answered"),
+        said.contains("no member responded to the join request"),
         "{said}"
     );
 }
 
-/// It needs neither `member add` nor a list of members. Later it comes back at another address, and needs no `member update`.
+/// Joining needs neither `member add` nor a member list, and restarting at another address needs no
+/// `member update`.
 #[test]
 fn who_knows_one_member_joins_and_may_move() {
     let server = Server::ours();
     soon(&server.client_url, &["put", "key", "x"]);
     let peer = format!("http://127.0.0.1:{}", free_port());
     let mut joiner = Server::joining_at("two", &peer, &server.flag("--listen-peer-urls"));
-    until("it votes", || is_voter(&server.client_url, &peer));
+    until("the new member to become a voter", || is_voter(&server.client_url, &peer));
     assert_eq!(soon(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     joiner.kill();
@@ -587,6 +589,6 @@ fn who_knows_one_member_joins_and_may_move() {
     joiner.set_flag("--listen-peer-urls", &there);
     joiner.set_flag("--advertise-peer-url", &there);
     joiner.restart();
-    until("it is recorded", || is_voter(&server.client_url, &there));
+    until("the new address to be recorded", || is_voter(&server.client_url, &there));
     soon(&server.client_url, &["put", "key", "y"]);
 }

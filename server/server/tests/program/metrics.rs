@@ -1,4 +1,5 @@
-//! The page for Prometheus. Names, types and labels are etcd's, and each begins at zero.
+//! The Prometheus endpoint. Metric names, types and labels match etcd's, and each series starts at
+//! zero.
 #![allow(missing_docs)]
 
 use std::collections::BTreeSet;
@@ -13,7 +14,7 @@ use crate::common::{Server, free_port, http};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The metrics that etcd's dashboard and alerts ask for, and that a single member has.
+/// The metrics that etcd's dashboard and alerts use and that a single member exports.
 const NAMES: &[&str] = &[
     "etcd_disk_backend_commit_duration_seconds",
     "etcd_disk_wal_fsync_duration_seconds",
@@ -34,26 +35,26 @@ const NAMES: &[&str] = &[
     "process_resident_memory_bytes",
 ];
 
-/// Asks with HTTP/1.0, so that the page comes in one piece.
+/// Fetches the metrics with HTTP/1.0, which avoids chunked encoding.
 fn page(server: &Server) -> String {
     let address = server.address();
-    let mut stream = TcpStream::connect(address).expect("the server listens");
+    let mut stream = TcpStream::connect(address).expect("server should accept connections");
     let timeout = stream.set_read_timeout(Some(TIMEOUT));
-    timeout.expect("a timeout can be set");
+    timeout.expect("timeout should be set");
     let request = "GET /metrics HTTP/1.0\r\nHost: test\r\n\r\n";
-    stream.write_all(request.as_bytes()).expect("it is sent");
+    stream.write_all(request.as_bytes()).expect("request should be sent");
     let mut page = String::new();
-    stream.read_to_string(&mut page).expect("it answers");
+    stream.read_to_string(&mut page).expect("server should respond");
     page
 }
 
-/// Returns the value of a series on a page.
+/// Returns the value of a series.
 fn value(page: &str, series: &str) -> Option<f64> {
     let mut values = page.lines().filter_map(|line| line.strip_prefix(series));
     values.find_map(|value| value.strip_prefix(' ')?.parse().ok())
 }
 
-/// Returns the type of a metric, and the series that it has, without numbers and without those for our own services.
+/// Returns a metric's type and its series without values, excluding our own gRPC services.
 fn shape(page: &str, name: &str) -> (Option<String>, BTreeSet<String>) {
     let kind = format!("# TYPE {name} ");
     let kind = page.lines().find_map(|line| line.strip_prefix(&kind[..]));
@@ -71,7 +72,7 @@ fn shape(page: &str, name: &str) -> (Option<String>, BTreeSet<String>) {
     (kind.map(Into::into), series.filter(is_etcds).collect())
 }
 
-/// Waits until the server answers reads.
+/// Waits until the server serves reads.
 async fn serves(server: &Server) {
     let client = server.client();
     while client.get("any", TIMEOUT).await.is_err() {
@@ -82,7 +83,7 @@ async fn serves(server: &Server) {
 #[test]
 fn etcds_metrics_have_the_same_types_and_labels() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcd = Server::etcd_with(Path::new(&etcd), &["--metrics=extensive"]);
     let ours = Server::ours_with(&["--metrics=extensive"]);
@@ -116,7 +117,7 @@ fn a_write_is_counted_and_each_of_its_stages_is_timed() {
     bound::block_on(async {
         let client = server.client();
         client.put("a", "1", TIMEOUT).await;
-        // An empty key is refused.
+        // An empty key is rejected.
         client.put("", "1", TIMEOUT).await;
     });
     let address = pages.trim_start_matches("http://");
@@ -127,7 +128,7 @@ fn a_write_is_counted_and_each_of_its_stages_is_timed() {
         if counts == [Some(1.0); 2] {
             break page;
         }
-        // A call is counted just after its client has the answer.
+        // A request is counted just after its response is sent.
         assert!(begun.elapsed() < TIMEOUT, "{counts:?}");
     };
     for stage in ["queued", "flushed", "committed", "applied"] {
@@ -151,7 +152,7 @@ fn a_write_is_counted_and_each_of_its_stages_is_timed() {
     assert!(http(address, "/health").contains(r#"{"health":"true""#));
     assert!(
         http(address, "/v3/kv/range").starts_with("HTTP/1.1 404"),
-        "there are only pages"
+        "the metrics port should not serve the API"
     );
 }
 
@@ -163,7 +164,7 @@ fn a_witness_tells_of_its_log_and_of_no_store() {
         loop {
             let page = page(&group[2]);
             let flushes = value(&page, "etcd_disk_wal_fsync_duration_seconds_count");
-            // It knows its leader before it has flushed anything.
+            // The witness may know the leader before its first sync.
             if value(&page, "etcd_server_has_leader") == Some(1.0) && flushes >= Some(1.0) {
                 return page;
             }

@@ -1,4 +1,5 @@
-//! A service that was written for etcd starts our server as well, and hears what is different.
+//! A service definition written for etcd must start our server too, with warnings about the
+//! differences.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -20,7 +21,7 @@ use crate::ctl::{self, soon};
 #[test]
 fn etcds_settings_are_taken_and_each_without_effect_is_named_once() {
     let environment = [
-        "-i", // the variables of this test are none of its business
+        "-i", // start from an empty environment
         "ETCD_NMAE=one",
         "ETCD_INITIAL_CLUSTER_TOKEN=",
         "LITTLE_RAFT_SNAPSHOT_COUNT=",
@@ -44,12 +45,12 @@ fn etcds_settings_are_taken_and_each_without_effect_is_named_once() {
     soon(&server.client_url, &["put", "key", "x"]);
     let said = server.said();
     let warnings = said.lines().filter(|line| line.contains("no effect"));
-    assert_eq!(warnings.count(), 4, "{said}");
+    assert_eq!(warnings.count(), 3, "{said}");
     for warning in [
-        "--peer-client-cert-auth has no effect: under TLS, members always want a certificate",
+        "--peer-client-cert-auth has no effect: with TLS, members always require a certificate",
         "--trusted-ca-file has no effect without --cert-file",
-        "--wal-dir has no effect: the log is in --data-dir",
-        "ETCD_NMAE names no setting, and has no effect; did you mean ETCD_NAME?",
+        "--wal-dir has no effect: the log is stored in --data-dir",
+        "ignoring unknown environment variable ETCD_NMAE; did you mean ETCD_NAME?",
     ] {
         assert!(said.contains(warning), "{warning}: {said}");
     }
@@ -59,13 +60,13 @@ fn etcds_settings_are_taken_and_each_without_effect_is_named_once() {
 fn systemd_is_told_that_the_start_goes_on_when_clients_are_served_and_when_that_ends() {
     let folder = Folder::new();
     let path = folder.0.join("notify");
-    let manager = UnixDatagram::bind(&path).expect("it can be made");
+    let manager = UnixDatagram::bind(&path).expect("socket should be bound");
     manager
         .set_read_timeout(Some(BOUND))
-        .expect("it can be set");
+        .expect("timeout should be set");
     let next = || {
         let mut said = [0; 100];
-        let length = manager.recv(&mut said).expect("it is told in time");
+        let length = manager.recv(&mut said).expect("notification should arrive in time");
         ctl::text(&said[..length]).trim().to_owned()
     };
     let goes_on = "EXTEND_TIMEOUT_USEC=60000000";
@@ -78,10 +79,10 @@ fn systemd_is_told_that_the_start_goes_on_when_clients_are_served_and_when_that_
     assert_eq!(next(), goes_on);
     hears("READY=1");
     let address = server.address();
-    TcpStream::connect(address).expect("it listens");
+    TcpStream::connect(address).expect("server should accept connections");
     let id = server.child.id().to_string();
     let sent = Command::new("kill").args(["-TERM", &id]).status();
-    assert!(sent.expect("kill starts").success());
+    assert!(sent.expect("kill should run").success());
     hears("STOPPING=1");
 }
 
@@ -94,8 +95,8 @@ fn a_transaction_has_as_many_operations_as_allowed() {
     };
     block_on(async {
         let mut kv = server.kv().await;
-        kv.txn(puts(200)).await.expect("they are allowed");
-        let refused = kv.txn(puts(201)).await.expect_err("it is one too many");
+        kv.txn(puts(200)).await.expect("transaction at the limit should succeed");
+        let refused = kv.txn(puts(201)).await.expect_err("transaction over the limit should fail");
         assert_eq!(
             refused.message(),
             "etcdserver: too many operations in txn request"
@@ -132,7 +133,7 @@ fn a_key_is_any_bytes() {
 #[test]
 fn a_file_system_without_locks_is_called_so() {
     if Command::new("strace").arg("-V").output().is_err() {
-        return skipped("there is no strace");
+        return skipped("strace is not installed");
     }
     let folder = Folder::new();
     let data = folder.0.join("data").display().to_string();
@@ -152,7 +153,7 @@ fn a_file_system_without_locks_is_called_so() {
     let refused = bound::output(&mut command);
     let said = ctl::text(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1), "{said}");
-    let why = "its file system lacks something that is needed, such as locks";
+    let why = "the file system lacks a required feature, such as file locks";
     assert!(said.contains(&data) && said.contains(why), "{said}");
 }
 
@@ -160,7 +161,7 @@ fn a_file_system_without_locks_is_called_so() {
 fn a_peer_port_that_others_may_reach_is_named() {
     let mut server = Server::ours();
     soon(&server.client_url, &["put", "key", "x"]);
-    let warning = "can speak as a member, and destroy data";
+    let warning = "can impersonate a member and destroy data";
     assert!(!server.said().contains(warning));
     server.kill();
     let everywhere = server
@@ -175,7 +176,7 @@ fn a_peer_port_that_others_may_reach_is_named() {
 #[test]
 fn every_flag_of_etcd_is_known() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD doesn't name etcd");
+        return skipped("LITTLE_RAFT_ETCD is not set");
     };
     let help = bound::output(Command::new(etcd).arg("--help"));
     let help = ctl::text(&[help.stdout, help.stderr].concat());
@@ -187,7 +188,7 @@ fn every_flag_of_etcd_is_known() {
         .get_arguments()
         .filter_map(clap::Arg::get_long)
         .collect();
-    // It is no setting of a server.
+    // `--version` is not a server setting.
     let known = &known | &BTreeSet::from(["version"]);
     assert_eq!(&flags - &known, BTreeSet::new());
 }

@@ -1,4 +1,4 @@
-//! The page that shows the group, as a browser gets it.
+//! The dashboard's HTTP endpoints.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -10,25 +10,25 @@ use crate::common::{Server, free_port, http};
 use crate::ctl::{ctl, soon};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// `root:secret`, as browsers send it.
+/// `root:secret`, encoded for HTTP basic authentication.
 const ROOT: &str = "Authorization: Basic cm9vdDpzZWNyZXQ=\r\n";
 
-/// Returns the moments as they come, for as long as there are any.
+/// Returns the frames as they arrive, until the stream ends.
 pub fn frames(address: &str, headers: &str) -> impl Iterator<Item = Frame> {
-    let mut stream = TcpStream::connect(address).expect("the page is served");
+    let mut stream = TcpStream::connect(address).expect("dashboard should accept connections");
     let timeout = stream.set_read_timeout(Some(TIMEOUT));
-    timeout.expect("a timeout can be set");
-    // With HTTP/1.0, the answer comes as it is.
+    timeout.expect("timeout should be set");
+    // HTTP/1.0 avoids chunked encoding.
     let request = format!("GET /frames HTTP/1.0\r\n{headers}\r\n");
-    stream.write_all(request.as_bytes()).expect("it is sent");
+    stream.write_all(request.as_bytes()).expect("request should be sent");
     let lines = BufReader::new(stream)
         .lines()
-        .map(|line| line.expect("it goes on"));
+        .map(|line| line.expect("stream should continue"));
     let data = lines.filter_map(|line| line.strip_prefix("data: ").map(str::to_owned));
-    data.map(|json| serde_json::from_str(&json).expect("it is a moment"))
+    data.map(|json| serde_json::from_str(&json).expect("frame should be valid JSON"))
 }
 
-/// Starts three servers, and returns the address at which the first one serves the page.
+/// Starts three servers, and returns them with the address of the first one's dashboard.
 fn three_with_a_page() -> (Vec<Server>, String) {
     let mut servers = Server::three();
     let page = format!("127.0.0.1:{}", free_port());
@@ -50,7 +50,7 @@ fn all_run(frame: &Frame) -> bool {
 fn whoever_comes_later_gets_the_past_at_its_times_and_delays_no_stop() {
     let (mut servers, page) = three_with_a_page();
     soon(&servers[0].client_url, &["put", "key", "value"]);
-    // The past is older than what is allowed below.
+    // Make the history older than the tolerance checked below.
     std::thread::sleep(Duration::from_secs(2));
     let past = || {
         let moments = frames(&page, "").take_while(|frame| !frame.events.is_empty());
@@ -63,14 +63,14 @@ fn whoever_comes_later_gets_the_past_at_its_times_and_delays_no_stop() {
         assert!(late.fold(0.0, f64::max) < 1000.0, "{frame:?}");
     }
     let times = |past: Vec<Frame>| past.into_iter().map(|frame| frame.time).collect::<Vec<_>>();
-    // More may have happened meanwhile.
+    // More events may have occurred since.
     assert!(times(past()).starts_with(&times(first)));
 
     let mut open = frames(&page, "");
     assert!(open.next().is_some());
     servers[0].stop();
     open.for_each(drop);
-    assert!(!servers[0].said().contains("some requests were cut off"));
+    assert!(!servers[0].said().contains("some requests were aborted"));
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn the_page_of_one_member_shows_all_to_users_only() {
         let leaders = frame.replicas.iter().filter(|replica| replica.state == State::Leader);
         all_run(frame) && leaders.count() == 1
     });
-    let names = whole.expect("it goes on").replicas;
+    let names = whole.expect("stream should continue").replicas;
     let names: Vec<&str> = names.iter().map(|replica| &replica.name[..]).collect();
     assert_eq!(names, ["m0", "m1", "m2"]);
 

@@ -1,4 +1,4 @@
-//! A member that has just started answers nothing from its past, even if a client asks for whatever the member has.
+//! A member that has just started must not serve stale state, even for serializable reads.
 
 use std::fs;
 use std::process::Command;
@@ -17,10 +17,10 @@ use crate::watches::Watches;
 
 const KILLS: usize = 3;
 const LARGE: usize = 40;
-/// A member that answered from its past would have done so by then.
+/// Long enough for a member to respond if it were going to serve stale state.
 const SILENCE: Duration = Duration::from_millis(300);
 
-/// Reads a key from what the member has.
+/// Performs a serializable read.
 async fn read_local(channel: Channel) -> RangeResponse {
     let request = RangeRequest {
         key: "key".into(),
@@ -28,10 +28,10 @@ async fn read_local(channel: Channel) -> RangeResponse {
         ..RangeRequest::default()
     };
     let answer = KvClient::new(channel).range(request).await;
-    answer.expect("it waits and answers").into_inner()
+    answer.expect("read should eventually succeed").into_inner()
 }
 
-/// Begins a watch of all keys without a revision, and returns the one at which it begins.
+/// Watches all keys without a start revision, and returns the revision at which the watch starts.
 async fn watch_from_now(channel: Channel) -> (Watches, i64) {
     let all = RequestUnion::CreateRequest(WatchCreateRequest {
         key: vec![0].into(),
@@ -39,27 +39,27 @@ async fn watch_from_now(channel: Channel) -> (Watches, i64) {
         ..WatchCreateRequest::default()
     });
     let opened = Watches::open_with(channel, all, false).await;
-    let mut watches = opened.expect("it waits and begins");
+    let mut watches = opened.expect("watch should eventually start");
     let created = watches.next().await;
-    (watches, created.header.expect("it has one").revision)
+    (watches, created.header.expect("response should have a header").revision)
 }
 
 fn signal(servers: &[Server], signal: &str) {
     for server in servers {
         let id = server.child.id().to_string();
         let sent = Command::new("kill").args([signal, &id]).status();
-        assert!(sent.expect("kill starts").success());
+        assert!(sent.expect("kill should run").success());
     }
 }
 
-/// Reads and begins a watch.
+/// Performs a read and starts a watch concurrently.
 async fn ask(channel: Channel) -> (RangeResponse, Watches, i64) {
     let (read, (watches, begun)) =
         tokio::join!(read_local(channel.clone()), watch_from_now(channel));
     (read, watches, begun)
 }
 
-/// Starts the last member while the others are paused, asks it, and lets the others go on.
+/// Starts the last member while the others are paused, queries it, and then resumes the others.
 async fn ask_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
     signal(&three[..2], "-STOP");
     three[2].restart();
@@ -70,8 +70,8 @@ async fn ask_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
     signal(&three[..2], "-CONT");
     assert!(live.starts_with("HTTP/1.1 200"), "{live}");
     match early {
-        Ok(early) => early.expect("no panic"),
-        Err(_) => asked.await.expect("no panic"),
+        Ok(early) => early.expect("task should not panic"),
+        Err(_) => asked.await.expect("task should not panic"),
     }
 }
 
@@ -94,10 +94,10 @@ fn p75_a_killed_member_answers_and_watches_from_where_the_others_are() {
             let (read, mut watches, begun) = ask_first(&mut three).await;
             let read = read.kvs.first().map(|kv| kv.value.clone());
             assert_eq!(read, Some(value.into()));
-            assert!(begun >= written, "a watch from {begun} on after {written}");
+            assert!(begun >= written, "watch started at {begun}, before revision {written}");
             soon(&others, &["put", "next", "x"]);
             let events = watches.next().await.events;
-            let first = events[0].kv.as_ref().expect("each event has a key");
+            let first = events[0].kv.as_ref().expect("event should have a key");
             assert_eq!(first.key, "next");
         });
     }
@@ -107,7 +107,7 @@ fn p75_a_killed_member_answers_and_watches_from_where_the_others_are() {
 fn p75_a_wiped_member_that_was_added_again_never_says_that_there_is_nothing() {
     let mut three = Server::three();
     let others = [&three[0].client_url[..], &three[1].client_url].join(",");
-    // It takes a moment until the member has these and the key behind them.
+    // Large values delay the transfer of the key that is written after them.
     block_on(async {
         let mut kv = three[0].kv().await;
         for number in 0..LARGE {
@@ -116,24 +116,24 @@ fn p75_a_wiped_member_that_was_added_again_never_says_that_there_is_nothing() {
                 value: vec![b'x'; 1_000_000].into(),
                 ..PutRequest::default()
             };
-            kv.put(put).await.expect("it is stored");
+            kv.put(put).await.expect("put should succeed");
         }
     });
     let written = write(&others, "x");
     let peer = three[2].flag("--listen-peer-urls");
     let data = three[2].flag("--data-dir");
     let is_known = || members(&others).iter().any(|row| row.contains("m2"));
-    ctl::until("the last one to be known", is_known);
+    ctl::until("the last member to be listed", is_known);
     three[2].kill();
     let list = members(&others);
     let row = list.iter().find(|row| row.contains(&peer));
     let id = row.and_then(|row| row.split(", ").next());
-    soon(&others, &["member", "remove", id.expect("it is listed")]);
-    fs::remove_dir_all(&data).expect("it is there");
+    soon(&others, &["member", "remove", id.expect("member should be listed")]);
+    fs::remove_dir_all(&data).expect("path should exist");
     soon(&others, &["member", "add", "m2", "--peer-urls", &peer]);
     three[2].set_flag("--initial-cluster-state", "existing");
     three[2].restart();
     let (read, _, begun) = block_on(async { ask(three[2].channel().await).await });
     assert_eq!(read.count, 1, "{read:?}");
-    assert!(begun >= written, "a watch from {begun} on after {written}");
+    assert!(begun >= written, "watch started at {begun}, before revision {written}");
 }

@@ -1,4 +1,4 @@
-//! The records of killed servers say why their leader changed.
+//! The flight recordings of killed servers must explain why the leader changed.
 
 use crate::bound::block_on;
 use crate::cluster::leader;
@@ -7,7 +7,7 @@ use crate::common::skipped::skipped;
 use crate::ctl::{ctl, soon, text, until};
 use crate::flushed::strace;
 
-/// Returns whether a text has a word that is as long as the id of a server, and hexadecimal.
+/// Returns `true` if `text` contains a hexadecimal word as long as a server ID.
 fn has_an_id(text: &str) -> bool {
     let mut words = text.split(|c: char| !c.is_ascii_hexdigit());
     words.any(|word| word.len() > 12)
@@ -20,10 +20,10 @@ fn members_are_called_by_their_names_also_if_their_record_is_missing() {
     let follower = (leader + 1) % 3;
     let dir = servers[follower].flag("--data-dir");
     let play = || text(&ctl(&["play", "--text", &dir]).stdout);
-    until("the record has a leader", || play().contains(": follows "));
+    until("the recording to show a leader", || play().contains(": became a follower of "));
     let story = play();
     assert!(
-        story.contains(&format!(" m{follower}: follows ")),
+        story.contains(&format!(" m{follower}: became a follower of ")),
         "{story}"
     );
     assert!(!has_an_id(&story), "{story}");
@@ -44,30 +44,30 @@ fn an_election_caused_by_a_slow_flush_is_explained_from_the_records() {
         "inject=fdatasync:delay_enter=1500000",
     ];
     let Some(mut tracer) = strace(&servers[slow], &slowly) else {
-        return skipped("there is no strace, or this user may not trace");
+        return skipped("strace is not installed, or tracing is not permitted");
     };
     let other = servers[(slow + 1) % 3].client_url.clone();
-    until("another one leads", || {
+    until("another leader", || {
         ctl(&["--endpoints", &other, "put", "key", "value"]);
         block_on(leader(&servers)) != slow
     });
     let dirs: Vec<String> = servers.iter().map(|server| server.flag("--data-dir")).collect();
     let dirs: Vec<&str> = dirs.iter().map(String::as_str).collect();
     let play = || text(&ctl(&[&["play", "--text"], &dirs[..]].concat()).stdout);
-    // It can be asked while the servers run, too.
-    until("the flush ends", || {
-        play().contains(": has flushed its log in 1.5s")
+    // Recordings can also be replayed while the servers are running.
+    until("the sync to finish", || {
+        play().contains(": synced the log in 1.5s")
     });
     servers.iter_mut().for_each(Server::kill);
-    tracer.wait().expect("it ends with what it traces");
+    tracer.wait().expect("strace should exit with its target");
 
     let story = play();
     let mut lines = story.lines();
     let mut tells = |text: &str| lines.any(|line| line.contains(text));
     assert!(
-        tells(": stepped down: its disk is slower than a majority's"),
+        tells(": stepped down: the local disk lags a majority"),
         "{story}"
     );
-    assert!(tells(": campaigns: the leader, "), "{story}");
-    assert!(tells(": leads in term "), "{story}");
+    assert!(tells(": started an election: no message from leader "), "{story}");
+    assert!(tells(": became leader in term "), "{story}");
 }

@@ -1,4 +1,4 @@
-//! Other users of the machine can't read the files with data, whatever directory these are in.
+//! Data files must not be readable by other users, regardless of their directory's permissions.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use crate::common::{Folder, Server};
 use crate::ctl::{ctl, soon};
 
-/// Returns all files below a directory that others have any right to.
+/// Returns all files below `dir` that grant any permission to other users.
 fn open_files(dir: &Path) -> Vec<PathBuf> {
     let mut open = Vec::new();
-    for entry in fs::read_dir(dir).expect("it can be listed") {
-        let path = entry.expect("it can be listed").path();
-        let found = fs::metadata(&path).expect("nobody removes it");
+    for entry in fs::read_dir(dir).expect("directory should be readable") {
+        let path = entry.expect("directory should be readable").path();
+        let found = fs::metadata(&path).expect("file should still exist");
         if found.is_dir() {
             open.extend(open_files(&path));
         } else if found.permissions().mode() & 0o077 != 0 {
@@ -27,7 +27,7 @@ fn files_with_data_are_for_their_owner_alone() {
     let folder = Folder::new();
     let path = |name: &str| folder.0.join(name).display().to_string();
     for dir in ["data/raft", "restored"] {
-        fs::create_dir_all(path(dir)).expect("it is writable");
+        fs::create_dir_all(path(dir)).expect("path should be writable");
     }
     let mut server = Server::ours_with(&["--auto-tls", "--snapshot-count=1"]);
     server.kill();
@@ -39,10 +39,11 @@ fn files_with_data_are_for_their_owner_alone() {
     };
     run(&["put", "key", "x"]);
     run(&["defrag"]);
-    // An attempt that failed may have left this file, or somebody who wants to read the backup.
-    fs::write(path("backup.part"), "").expect("it is writable");
+    // This file may be left over from a failed attempt, or planted by an attacker who wants to read
+    // the backup.
+    fs::write(path("backup.part"), "").expect("path should be writable");
     let for_all = Permissions::from_mode(0o666);
-    fs::set_permissions(path("backup.part"), for_all).expect("it is ours");
+    fs::set_permissions(path("backup.part"), for_all).expect("permissions should be changed");
     run(&["snapshot", "save", &path("backup")]);
     run(&["snapshot", "save", "--format=etcd", &path("for-etcd")]);
     server.stop();

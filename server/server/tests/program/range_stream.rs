@@ -1,4 +1,4 @@
-//! `RangeStream`: a range in pieces. etcd has it since 3.7.
+//! `RangeStream`, which returns a range in chunks and was added in etcd 3.7.
 
 use std::time::Duration;
 
@@ -31,13 +31,13 @@ fn the_last_piece_says_that_all_is_there() {
                 value: vec![b'x'; 100_000].into(),
                 ..PutRequest::default()
             };
-            kv.put(put).await.expect("there is room");
+            kv.put(put).await.expect("write should succeed");
         }
-        let whole = kv.range(all()).await.expect("it is read").into_inner();
-        let stream = kv.range_stream(all()).await.expect("it begins");
+        let whole = kv.range(all()).await.expect("read should succeed").into_inner();
+        let stream = kv.range_stream(all()).await.expect("stream should start");
         let (mut stream, mut kvs, mut headers) = (stream.into_inner(), Vec::new(), Vec::new());
-        while let Some(piece) = stream.message().await.expect("it goes on") {
-            let piece = piece.range_response.expect("it has keys");
+        while let Some(piece) = stream.message().await.expect("stream should continue") {
+            let piece = piece.range_response.expect("chunk should contain a range");
             kvs.extend(piece.kvs);
             headers.push(piece.header);
         }
@@ -46,7 +46,7 @@ fn the_last_piece_says_that_all_is_there() {
     });
 }
 
-/// As in etcd, another target without an order is sorted upwards.
+/// As in etcd, a sort target without an order sorts in ascending order.
 #[test]
 fn a_target_alone_sorts_by_it() {
     let server = Server::ours();
@@ -58,21 +58,21 @@ fn a_target_alone_sorts_by_it() {
                 value: value.into(),
                 ..PutRequest::default()
             };
-            kv.put(put).await.expect("there is room");
+            kv.put(put).await.expect("write should succeed");
         }
         let by_value = RangeRequest {
             sort_target: SortTarget::Value.into(),
             ..all()
         };
-        let stream = kv.range_stream(by_value).await.expect("it begins");
+        let stream = kv.range_stream(by_value).await.expect("stream should start");
         let mut stream = stream.into_inner();
-        let piece = stream.message().await.expect("it goes on");
+        let piece = stream.message().await.expect("stream should continue");
         let piece = piece.and_then(|piece| piece.range_response);
-        let piece = piece.expect("it has keys");
+        let piece = piece.expect("chunk should contain a range");
         let keys: Vec<_> = piece.kvs.iter().map(|kv| &kv.key[..]).collect();
         assert_eq!(keys, [b"b", b"c", b"a"]);
         assert_eq!((piece.count, piece.header.is_some()), (3, true));
-        assert_eq!(stream.message().await.expect("it ends well"), None);
+        assert_eq!(stream.message().await.expect("stream should end cleanly"), None);
     });
 }
 
@@ -135,7 +135,7 @@ fn other_orders_and_filters_are_refused_as_by_etcd() {
     block_on(async {
         let mut kv = server.kv().await;
         for (request, (code, text)) in cases {
-            let refused = kv.range_stream(request).await.expect_err("it is refused");
+            let refused = kv.range_stream(request).await.expect_err("request should be rejected");
             assert_eq!((refused.code(), refused.message()), (code, text));
         }
         let in_order = RangeRequest {
@@ -144,11 +144,11 @@ fn other_orders_and_filters_are_refused_as_by_etcd() {
         };
         kv.range_stream(in_order)
             .await
-            .expect("it is the usual order");
+            .expect("default order should be accepted");
     });
 }
 
-/// All together would return 5 GB.
+/// The streams would return 5 GB in total.
 #[cfg(target_os = "linux")]
 #[test]
 fn unread_streams_take_little_memory_and_hold_up_nobody() {
@@ -161,20 +161,20 @@ fn unread_streams_take_little_memory_and_hold_up_nobody() {
                 value: vec![b'x'; 1 << 20].into(),
                 ..PutRequest::default()
             };
-            kv.put(put).await.expect("there is room");
+            kv.put(put).await.expect("write should succeed");
         }
         let before = server.memory();
         let mut other = server.kv().await;
         let mut unread = Vec::new();
         for _ in 0..100 {
             let opened = timeout(TIMEOUT, other.range_stream(all())).await;
-            // A connection on which too much is unread gets no more.
+            // A connection with too much unread data is blocked.
             let Ok(opened) = opened else { break };
-            unread.push(opened.expect("it begins"));
+            unread.push(opened.expect("stream should start"));
         }
-        kv.range(all()).await.expect("it is read meanwhile");
+        kv.range(all()).await.expect("read should not be blocked");
         let more = server.memory().saturating_sub(before);
-        println!("{} streams: {} MiB more", unread.len(), more >> 20);
-        assert!(more < 300 << 20, "{} MiB more", more >> 20);
+        println!("{} streams: {} MiB of additional memory", unread.len(), more >> 20);
+        assert!(more < 300 << 20, "{} MiB of additional memory", more >> 20);
     });
 }

@@ -1,4 +1,5 @@
-//! Recovery with real processes: a cluster that has permanently lost two of three servers continues from the third.
+//! Quorum-loss recovery with real processes: a cluster that has permanently lost two of three
+//! servers continues from the third.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,12 +22,12 @@ const WORD: &[&str] = &["--accept-data-loss"];
 /// Returns every file below `dir` with its content.
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
-    for entry in fs::read_dir(dir).expect("it can be read") {
-        let path = entry.expect("it can be read").path();
+    for entry in fs::read_dir(dir).expect("path should be readable") {
+        let path = entry.expect("path should be readable").path();
         if path.is_dir() {
             found.append(&mut contents(&path));
         } else {
-            let bytes = fs::read(&path).expect("it can be read");
+            let bytes = fs::read(&path).expect("path should be readable");
             found.insert(path, bytes);
         }
     }
@@ -46,11 +47,11 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
     let dir = three[0].flag("--data-dir");
     let peer = three[0].flag("--listen-peer-urls");
 
-    // The server still runs, so the command refuses before it checks anything else.
+    // The server is still running, so the command fails before any other check.
     for word in [&[][..], WORD] {
         let (code, out, error) = recover(&dir, word);
         let said = format!(
-            "little-raft: data directory {dir}/raft is in use by another running process; stop that one first\n"
+            "little-raft: data directory {dir}/raft is in use by another running process; stop that process first\n"
         );
         assert_eq!((code, out, error), (Some(1), String::new(), said));
     }
@@ -62,20 +63,20 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
     assert_eq!(contents(Path::new(&dir)), before);
     assert_eq!((code, error), (Some(0), String::new()));
     let old = after(&told, ", of cluster ").to_owned();
-    let id = after(&told, "replica ").split(' ').next().expect("an id");
-    let place = after(&told, "ends at ").split(';').next().expect("a place");
+    let id = after(&told, "replica ").split(' ').next().expect("output should contain an ID");
+    let place = after(&told, "ends at ").split([';', ',']).next().expect("output should contain a log position");
     for line in [
         format!("replica {id} in {dir}, of cluster {old}\n"),
-        format!("{id} {peer} (this one)\n"),
+        format!("{id} {peer} (this member)\n"),
         "\n  snapshot:   none\n".into(),
         format!(
             "little-raft recover --data-dir {dir} --accept-data-loss makes it the only member of a new cluster:\n\
-             - what the others have beyond {place} is lost, also if it was acknowledged\n"
+             - entries on other members after {place} are lost, even if they were acknowledged\n"
         ),
-        "- revisions rise by 1000000000, above all that the others may have shown; those of before count as compacted\n"
+        "- revisions are bumped by 1000000000, above any that other members may have served; earlier revisions are marked compacted\n"
             .into(),
-        "- the others can't come back: stop them for good, and move their data directories aside before you add them anew\n\
-         Of several survivors recover only one: that whose log ends in the highest term, and of those at the highest \
+        "- the other members cannot rejoin: stop them permanently, and move their data directories aside before adding them again\n\
+         If several members survived, recover only the one whose log ends with the highest term, and then the highest \
          index.\nNothing was changed yet.\n"
             .into(),
     ] {
@@ -85,11 +86,11 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
     let (code, done, error) = recover(&dir, WORD);
     assert_eq!((code, error), (Some(0), String::new()), "{done}");
     let new = after(&done, " is the only member of cluster ");
-    let new = new.split(' ').next().expect("an id").to_owned();
+    let new = new.split(' ').next().expect("output should contain an ID").to_owned();
     assert_ne!(new, old);
     for line in [
         format!(
-            "recovered: {id} is the only member of cluster {new} now, with all that its log holds\n"
+            "recovered: {id} is the only member of cluster {new} now, and has kept its entire log\n"
         ),
         format!("  little-raft serve --data-dir {dir} ...\n"),
         "  little-raft member add NAME --peer-urls=http://HOST:PORT\n".into(),
@@ -129,7 +130,7 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
     assert!(rows[0].starts_with(&format!("{id}, started, m0, {peer}, ")));
     let said = three[0].said();
     assert!(
-        said.contains("decides which cluster that belongs to"),
+        said.contains("the --initial-* flags are ignored"),
         "{said}"
     );
 
@@ -138,9 +139,9 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
     three[2].restart();
     let others = urls[1..].join(",");
     soon(&others, &["put", "other", "side"]);
-    until("they are turned down", || {
+    until("the old members to be rejected", || {
         let said = three[0].said();
-        said.contains("a connection was turned down")
+        said.contains("connection rejected")
             && said.contains(&format!(
                 "it belongs to cluster {old:0>16}, this replica to {new:0>16}"
             ))
@@ -160,12 +161,12 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
         let row = rows.iter().find(|row| row.contains(url));
         row.is_some_and(|row| row.contains(", started, ") && row.ends_with(", false"))
     };
-    until("it votes", || votes(&url));
+    until("the new member to become a voter", || votes(&url));
     assert_eq!(soon(&four.client_url, &["get", "alone"]), "alone\nyes\n");
     assert_eq!(revision(&four.client_url), revision(&first));
 
     let second = three[1].flag("--listen-peer-urls");
-    fs::remove_dir_all(three[1].flag("--data-dir")).expect("it is there");
+    fs::remove_dir_all(three[1].flag("--data-dir")).expect("path should exist");
     soon(&first, &["member", "add", "m1", "--peer-urls", &second]);
     three[1].set_flag("--initial-cluster-state", "existing");
     three[1].set_flag(
@@ -173,7 +174,7 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
         &format!("m0={peer},four={url},m1={second}"),
     );
     three[1].restart();
-    until("it votes", || votes(&second));
+    until("the new member to become a voter", || votes(&second));
     assert_eq!(soon(&urls[1], &["get", "alone"]), "alone\nyes\n");
 
     // The cluster now works without the recovered server.
@@ -189,7 +190,7 @@ fn a_directory_that_cant_be_recovered_is_named() {
     let nowhere = folder.0.join("nowhere");
     let (code, out, error) = recover(&nowhere.display().to_string(), WORD);
     let said = format!(
-        "little-raft: {}/raft holds no replica; name the data directory of one that has run\n",
+        "little-raft: {}/raft contains no replica data; specify the data directory of a replica that has run before\n",
         nowhere.display()
     );
     assert_eq!((code, out, error), (Some(1), String::new(), said));
@@ -207,15 +208,15 @@ fn a_directory_that_cant_be_recovered_is_named() {
     assert_eq!(code, Some(1));
     assert!(
         error.contains(
-            "is the only voter of its group already; there is nothing to recover, start it"
+            "is already the only voter; there is nothing to recover, start it"
         ),
         "{error}"
     );
     alone.restart();
     assert_eq!(soon(&alone.client_url, &["get", "key"]), "key\nvalue\n");
 
-    // Recovery refuses damaged files and newer formats. The log has at least two writes: a damaged first write is
-    // recognized by the valid one after it. A damaged last write could not be told from an unfinished one.
+    // Recovery rejects corrupt files and newer formats. Write twice, because a corrupt write is
+    // detected only if a valid one follows it; otherwise it looks like a torn write.
     let mut three = Server::three();
     soon(&three[0].client_url, &["put", "key", "value"]);
     soon(&three[0].client_url, &["put", "key", "again"]);
@@ -226,32 +227,32 @@ fn a_directory_that_cant_be_recovered_is_named() {
             "raft/identity",
             &[8],
             1,
-            "identity has format version 99, and this program reads version 4",
+            "identity has format version 99, but this binary reads version 4",
         ),
-        ("raft/identity", &[20], 3, "identity is damaged at byte 0"),
+        ("raft/identity", &[20], 3, "identity is corrupt at byte 0"),
         // Either of the manifest's two slots is enough.
         (
             "raft/manifest",
             &[0, 4096],
             3,
-            "manifest is damaged at byte 0",
+            "manifest is corrupt at byte 0",
         ),
         (
             "raft/0000000000000001.log",
             &[70],
             3,
-            "0000000000000001.log is damaged at byte 64",
+            "0000000000000001.log is corrupt at byte 64",
         ),
     ];
     for (file, offsets, code, said) in files {
         let path = Path::new(&dir).join(file);
-        let sound = fs::read(&path).expect("it is there");
+        let sound = fs::read(&path).expect("path should exist");
         let mut other = sound.clone();
         for &at in offsets {
-            // A byte of a checksum may be 99 already.
+            // A checksum byte may already be 99.
             other[at] = if sound[at] == 99 { 98 } else { 99 };
         }
-        fs::write(&path, &other).expect("it is written");
+        fs::write(&path, &other).expect("write should succeed");
         let before = contents(Path::new(&dir));
         for word in [&[][..], WORD] {
             let (ended, _, error) = recover(&dir, word);
@@ -259,16 +260,16 @@ fn a_directory_that_cant_be_recovered_is_named() {
             assert_eq!(ended, Some(code), "{file}: {error}");
         }
         assert_eq!(contents(Path::new(&dir)), before, "{file}");
-        fs::write(&path, sound).expect("it is written");
+        fs::write(&path, sound).expect("write should succeed");
     }
     // The store is checked before anything is changed.
     let store = Path::new(&dir).join("store.redb");
-    let sound = fs::read(&store).expect("it is there");
-    fs::write(&store, "no database at all").expect("it is written");
+    let sound = fs::read(&store).expect("path should exist");
+    fs::write(&store, "no database at all").expect("write should succeed");
     let (code, _, error) = recover(&dir, WORD);
     assert_eq!(code, Some(3), "{error}");
-    assert!(error.contains("store.redb is damaged"), "{error}");
-    fs::write(&store, sound).expect("it is written");
+    assert!(error.contains("store.redb is corrupt"), "{error}");
+    fs::write(&store, sound).expect("write should succeed");
     let (code, told, _) = recover(&dir, WORD);
     assert_eq!(code, Some(0), "{told}");
 }

@@ -1,5 +1,5 @@
-//! The reserve on a full disk: puts are refused, and what makes room still works. That needs space itself, in the log and
-//! in the store's file.
+//! The disk reserve: on a full disk, puts are rejected, but deletions and compactions still work
+//! even though they need space in the log and the store.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use crate::ctl::until;
 use crate::kept::Disk;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The size of the disk. A smaller one has a smaller reserve.
+/// The size of the disk. A smaller disk would get a smaller reserve.
 const DISK: &str = "size=512m";
 const RESERVE_BYTES: u64 = 64 << 20;
 const VALUE_BYTES: usize = 500_000;
@@ -37,7 +37,7 @@ fn on_small_disk() -> Option<(Server, Disk)> {
 
 fn reserve_bytes(disk: &Disk) -> u64 {
     let reserve = fs::metadata(disk.path.join("data/reserve"));
-    reserve.expect("it was set aside").len()
+    reserve.expect("reserve file should exist").len()
 }
 
 async fn put(kv: &mut KvClient<Channel>, key: &str) -> Result<(), Status> {
@@ -57,8 +57,8 @@ fn deletion(key: &str, range_end: &str) -> DeleteRangeRequest {
     }
 }
 
-/// Deletes a key, and removes it from the history. The log must grow for that, since it keeps the large value that the key
-/// is compared with.
+/// Deletes a key and compacts it out of the history. The transaction compares the key with a large
+/// value, which forces the log to grow.
 async fn delete_for_good(kv: &mut KvClient<Channel>, key: &str) {
     let other_value = TargetUnion::Value(vec![b'y'; VALUE_BYTES].into());
     let compare = vec![Compare {
@@ -76,18 +76,18 @@ async fn delete_for_good(kv: &mut KvClient<Channel>, key: &str) {
         success,
         ..TxnRequest::default()
     };
-    let deleted = kv.txn(txn).await.expect("transactions without puts work");
-    let revision = deleted.into_inner().header.expect("it has one").revision;
+    let deleted = kv.txn(txn).await.expect("transaction without puts should succeed");
+    let revision = deleted.into_inner().header.expect("response should have a header").revision;
     compact(kv, revision).await;
 }
 
-/// Returns once the compacted history is removed from the file.
+/// Compacts the history and waits until it is removed from the file.
 async fn compact(kv: &mut KvClient<Channel>, revision: i64) {
     let compaction = CompactionRequest {
         revision,
         physical: true,
     };
-    kv.compact(compaction).await.expect("compactions work");
+    kv.compact(compaction).await.expect("compaction should succeed");
 }
 
 async fn until_there_is_room(kv: &mut KvClient<Channel>) {
@@ -108,29 +108,30 @@ fn on_a_full_disk_deletions_and_compactions_work_also_after_a_restart() {
         for number in 0..30 {
             put(&mut kv, &format!("key{number:02}"))
                 .await
-                .expect("there is room");
+                .expect("write should succeed");
         }
         assert_eq!(reserve_bytes(&disk), RESERVE_BYTES);
-        // After that, the store writes nothing for now: a write under way would find no space, and end the server.
+        // Wait for the store to go idle, because a write in progress would run out of space and
+        // stop the server.
         compact(&mut kv, 2).await;
         disk.fill();
-        let refused = put(&mut kv, "more").await.expect_err("the disk is full");
+        let refused = put(&mut kv, "more").await.expect_err("put should fail on a full disk");
         assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
         for number in 0..8 {
             delete_for_good(&mut kv, &format!("key{number:02}")).await;
         }
-        put(&mut kv, "more").await.expect_err("it is still full");
+        put(&mut kv, "more").await.expect_err("put should fail on a full disk");
         server.kill();
         server.restart();
         let mut kv = server.kv().await;
-        put(&mut kv, "more").await.expect_err("it is still full");
+        put(&mut kv, "more").await.expect_err("put should fail on a full disk");
         delete_for_good(&mut kv, "key08").await;
         disk.empty();
         until_there_is_room(&mut kv).await;
-        assert_eq!(reserve_bytes(&disk), RESERVE_BYTES, "it is set aside again");
+        assert_eq!(reserve_bytes(&disk), RESERVE_BYTES, "the reserve should be restored");
     });
-    // The server takes puts again before it says so.
-    for news in ["the disk is full", "the disk has space again"] {
+    // The server accepts puts again before it logs the recovery.
+    for news in ["the disk is full", "disk space is available again"] {
         until(news, || server.said().contains(news));
     }
 }
@@ -148,11 +149,11 @@ fn whoever_has_filled_the_disk_makes_room_by_deleting() {
         }
         let deleted = kv.delete_range(deletion("key", "kez")).await;
         assert_eq!(
-            deleted.expect("deletions work").into_inner().deleted,
+            deleted.expect("deletion should succeed").into_inner().deleted,
             number
         );
         delete_for_good(&mut kv, "key0").await;
-        // A log that gets shorter makes some room, too. Only the deleted keys make so much.
+        // Log compaction also frees some space, but only the deleted keys can free this much.
         for _ in 0..number / 2 {
             until_there_is_room(&mut kv).await;
         }

@@ -1,5 +1,5 @@
-//! Calls every method as nobody, as a user with the right to one key, and as root. A real etcd and our server must refuse the
-//! same calls, for the same reasons.
+//! Calls every method unauthenticated, as a user with access to one key, and as root. Our server
+//! must reject the same requests as a real etcd, for the same reasons.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
@@ -30,14 +30,14 @@ use tonic::{Request, Status};
 
 use crate::told::compare;
 
-/// A key that ann may read and write, and one that only root may.
+/// A key that ann can read and write, and one that only root can access.
 const HERS: &str = "ann's";
 const ROOTS: &str = "root's";
 /// The leases of these keys.
 const HER_LEASE: i64 = 1;
 const ROOTS_LEASE: i64 = 2;
 
-/// Messages as bytes, for any method.
+/// A codec that passes raw bytes through, for use with any method.
 #[derive(Default)]
 struct AnyMessage;
 
@@ -93,23 +93,24 @@ impl Call {
         format!("{service}.{}", self.method)
     }
 
-    /// Calls the method. If it is refused, returns the reason.
+    /// Calls the method and returns the reason if it is rejected.
     async fn refusal(&self, channel: &Channel, token: Option<&str>) -> Result<(), String> {
         match (
             self.name().as_str(),
             self.first_answer(channel, token).await,
         ) {
-            // etcd ends this stream without a reason.
-            ("Election.Observe", Err(_) | Ok(None)) => Err("no answer".into()),
+            // etcd closes this stream without giving a reason.
+            ("Election.Observe", Err(_) | Ok(None)) => Err("no response".into()),
             ("Watch.Watch", Ok(Some(answer))) => {
-                let created = WatchResponse::decode(answer).expect("it is one");
+                let created = WatchResponse::decode(answer).expect("response should decode");
                 let reason = created.cancel_reason.rsplit(" desc = ").next();
                 match created.canceled {
                     true => Err(reason.unwrap_or_default().into()),
                     false => Ok(()),
                 }
             }
-            // Only the text is the same, because etcd refuses a watch in its stream, and has no codes for locks and elections.
+            // Compare only the message, because etcd rejects a watch within its stream and has no
+            // status codes for locks and elections.
             ("Watch.Watch", Err(status)) => Err(status.message().into()),
             (_, Err(status)) if self.service.starts_with("v3") => Err(status.message().into()),
             (_, Err(status)) => Err(format!("{:?}: {}", status.code(), status.message())),
@@ -122,7 +123,7 @@ impl Call {
         channel: &Channel,
         token: Option<&str>,
     ) -> Result<Option<Bytes>, Status> {
-        // Other methods wait for the end of the requests.
+        // Other methods wait for the request stream to end.
         let goes_on = ["Watch.Watch", "Lease.LeaseKeepAlive"].contains(&&*self.name());
         let rest = pending().take(if goes_on { usize::MAX } else { 0 });
         let mut request = Request::new(iter([self.request.clone()]).chain(rest));
@@ -131,13 +132,13 @@ impl Call {
                 true => "authorization",
                 false => "token",
             };
-            let token = token.parse().expect("it is text");
+            let token = token.parse().expect("value should be valid metadata");
             request.metadata_mut().insert(key, token);
         }
         let mut client = Grpc::new(channel.clone());
-        client.ready().await.expect("the server runs");
+        client.ready().await.expect("channel should be ready");
         let path = format!("/{}/{}", self.service, self.method);
-        let path = path.parse().expect("it has only letters and dots");
+        let path = path.parse().expect("path should be valid");
         let answers = client.streaming(request, path, AnyMessage).await?;
         answers.into_inner().message().await
     }
@@ -287,7 +288,7 @@ fn locks_and_elections() -> Vec<Call> {
     ]
 }
 
-/// Nobody has the user or the role `none`, so that each call leaves all as it was.
+/// The user and role `none` do not exist, so these requests change nothing.
 fn auth() -> Vec<Call> {
     const AUTH: &str = "etcdserverpb.Auth";
     let none = || "none".to_owned();
@@ -350,7 +351,7 @@ fn cluster_and_maintenance() -> Vec<Call> {
     const CLUSTER: &str = "etcdserverpb.Cluster";
     const MAINTENANCE: &str = "etcdserverpb.Maintenance";
     let urls = || vec!["http://127.0.0.1:1".to_owned()];
-    // Nobody waits for a learner that never comes.
+    // Add a learner, so that the quorum does not depend on a member that never starts.
     let add = MemberAddRequest {
         peer_ur_ls: urls(),
         is_learner: true,
@@ -392,7 +393,7 @@ fn cluster_and_maintenance() -> Vec<Call> {
     ]
 }
 
-/// The last call ends the rights.
+/// Returns all requests. The last one disables authentication.
 fn calls() -> Vec<Call> {
     let disable = call("etcdserverpb.Auth", "AuthDisable", AuthDisableRequest {});
     let groups = [kv(), leases(), locks_and_elections(), auth()];
@@ -402,7 +403,7 @@ fn calls() -> Vec<Call> {
     calls
 }
 
-/// Adds root and ann, and lets rights count.
+/// Adds root and ann, and enables authentication.
 async fn prepare(channel: &Channel) -> Result<(), Status> {
     let mut auth = AuthClient::new(channel.clone());
     let mut kv = KvClient::new(channel.clone());
@@ -434,15 +435,15 @@ async fn prepare(channel: &Channel) -> Result<(), Status> {
 async fn token(channel: &Channel, name: &str) -> String {
     let mut auth = AuthClient::new(channel.clone());
     let answer = auth.authenticate(login(name)).await;
-    answer.expect("the password is right").into_inner().token
+    answer.expect("authentication should succeed").into_inner().token
 }
 
 #[test]
 fn the_same_calls_are_refused_as_by_etcd() {
     compare(async |channel| {
-        prepare(&channel).await.expect("all of it is allowed");
+        prepare(&channel).await.expect("setup should succeed");
         let (ann, root) = (token(&channel, "ann").await, token(&channel, "root").await);
-        // The other way to send a token.
+        // Also cover the `Authorization` header.
         let root = format!("Bearer {root}");
         let mut told = Vec::new();
         for call in calls() {
@@ -461,12 +462,12 @@ fn the_same_calls_are_refused_as_by_etcd() {
 
 #[test]
 fn every_method_is_called() {
-    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md").expect("it is there");
+    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md").expect("path should exist");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
     let rows = rows.filter_map(|row| row.split_once("` | "));
     let methods = rows.filter(|(name, says)| {
         let is_method = name.contains('.') && !name.starts_with('-');
-        is_method && !says.starts_with("only here")
+        is_method && !says.starts_with("extension")
     });
     let called: BTreeSet<String> = calls().iter().map(Call::name).collect();
     let methods: BTreeSet<String> = methods.map(|(name, _)| name.to_owned()).collect();

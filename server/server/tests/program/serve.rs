@@ -1,4 +1,4 @@
-//! The program as a process: bad input, signals, limits, and missing features.
+//! Process-level behavior of the server: invalid input, signals, limits and unimplemented features.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -31,14 +31,14 @@ fn fails(args: &[&str], code: i32, text: &str) {
     assert_eq!(output.status.code(), Some(code), "{args:?}: {stderr}");
 }
 
-/// Reads a key as soon as the server leads.
+/// Reads a key once the server is the leader.
 fn value(server: &Server, key: &str) -> Vec<u8> {
     let request = RangeRequest {
         key: Bytes::from(key.to_owned()),
         ..RangeRequest::default()
     };
     let answer = block_on(async { server.kv().await.range(request).await });
-    let answer = answer.expect("it answers").into_inner();
+    let answer = answer.expect("server should respond").into_inner();
     answer.kvs[0].value.to_vec()
 }
 
@@ -58,15 +58,15 @@ impl Server {
     fn terminate(&mut self) -> Option<i32> {
         let id = self.child.id().to_string();
         let sent = Command::new("kill").args(["-TERM", &id]).status();
-        assert!(sent.expect("kill starts").success());
+        assert!(sent.expect("kill should run").success());
         let start = Instant::now();
         while start.elapsed() < TIMEOUT {
-            if let Some(status) = self.child.try_wait().expect("it can be waited for") {
+            if let Some(status) = self.child.try_wait().expect("failed to wait for the process") {
                 return status.code();
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        panic!("it didn't stop");
+        panic!("the server did not stop");
     }
 }
 
@@ -84,7 +84,7 @@ fn a_port_in_use_and_a_locked_directory_are_refused() {
         &server.client_url,
     ];
     fails(&args, 1, "Address already in use");
-    assert!(!folder.0.join("data").exists(), "nothing is left behind");
+    assert!(!folder.0.join("data").exists(), "the directory should not exist");
     let (client, peer) = (
         format!("http://127.0.0.1:{}", free_port()),
         format!("http://127.0.0.1:{}", free_port()),
@@ -108,7 +108,7 @@ fn bad_usage_exits_with_2() {
     fails(
         &["serve", "--listen-client-urls", "localhost"],
         2,
-        "is not a URL like",
+        "is not a valid URL",
     );
     fails(&["serve", "--data-dri", "x"], 2, "--data-dir");
     fails(&["serve", "-data-dri=x"], 2, "--data-dir");
@@ -127,20 +127,20 @@ fn bad_usage_exits_with_2() {
             "heartbeat-interval: soon",
             "invalid value 'soon' for '--heartbeat-interval",
         ),
-        ("listen-client-urls: localhost", "is not a URL like"),
+        ("listen-client-urls: localhost", "is not a valid URL"),
     ] {
-        std::fs::write(&file, text).expect("it is writable");
+        std::fs::write(&file, text).expect("path should be writable");
         fails(&args, 2, reason);
     }
     fails(&["get"], 2, "<KEY>");
-    fails(&["get", "a", "-w", "table"], 1, "no endpoint answers");
+    fails(&["get", "a", "-w", "table"], 1, "no endpoint responded");
 }
 
 #[test]
 fn an_unwritable_directory_is_named() {
     let folder = Folder::new();
     let file = folder.0.join("file");
-    std::fs::write(&file, "in the way").expect("it can be written");
+    std::fs::write(&file, "in the way").expect("file should be writable");
     let (client, inside) = (
         format!("http://127.0.0.1:{}", free_port()),
         file.join("data").display().to_string(),
@@ -182,14 +182,14 @@ fn a_signal_stops_it_in_order_and_the_data_is_there_again() {
             .await
             .put(put("key", 3))
             .await
-            .expect("it is put")
+            .expect("put should succeed")
     });
     assert_eq!(server.terminate(), Some(0));
     server.restart();
     assert_eq!(value(&server, "key"), b"xxx");
 }
 
-/// The same happens to a log file on a full disk.
+/// A log file on a full disk fails in the same way.
 #[test]
 fn a_log_that_cant_be_written_stops_nothing() {
     let mut server = Server::ours();
@@ -199,10 +199,10 @@ fn a_log_that_cant_be_written_stops_nothing() {
         .args(server.args())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("it starts");
+        .expect("process should start");
     drop(server.child.stderr.take());
     let answer = block_on(async { server.kv().await.put(put("key", 3)).await });
-    answer.expect("it is written");
+    answer.expect("put should succeed");
     assert_eq!(value(&server, "key"), b"xxx");
     assert_eq!(server.terminate(), Some(0));
 }
@@ -216,11 +216,11 @@ fn a_damaged_store_exits_with_3() {
             .await
             .put(put("key", 3000))
             .await
-            .expect("it is put")
+            .expect("put should succeed")
     });
     assert_eq!(server.terminate(), Some(0));
     let path = server.folder.0.join("data/store.redb");
-    let whole = std::fs::read(&path).expect("the store is there");
+    let whole = std::fs::read(&path).expect("store should be readable");
     let mut stored = whole.clone();
     let needle = [b'x'; 100];
     let places: Vec<usize> = (0..stored.len() - 100)
@@ -228,13 +228,13 @@ fn a_damaged_store_exits_with_3() {
         .collect();
     assert!(!places.is_empty());
     places.iter().for_each(|at| stored[*at] ^= 1);
-    std::fs::write(&path, stored).expect("it can be written");
+    std::fs::write(&path, stored).expect("file should be writable");
     let args = server.args();
     let args: Vec<&str> = args.iter().map(|arg| &arg[..]).collect();
-    let damaged = format!("the store {} is damaged", path.display());
+    let damaged = format!("the store {} is corrupt", path.display());
     fails(&args, 3, &damaged);
     fails(&args, 3, "restore a backup");
-    std::fs::write(&path, whole).expect("it can be written");
+    std::fs::write(&path, whole).expect("file should be writable");
     server.restart();
     assert_eq!(value(&server, "key"), vec![b'x'; 3000]);
 }
@@ -251,7 +251,7 @@ fn at_the_quota_writes_are_refused_and_the_rest_goes_on() {
                 break;
             }
         }
-        let refused = refused.expect("20 times 10 kB don't fit into 100 kB");
+        let refused = refused.expect("twenty 10 kB values should exceed the quota");
         assert_eq!(refused.code(), Code::ResourceExhausted);
         assert_eq!(
             refused.message(),
@@ -277,7 +277,7 @@ fn at_the_quota_writes_are_refused_and_the_rest_goes_on() {
         assert!(
             kv.range(range)
                 .await
-                .expect("reads go on")
+                .expect("read should succeed")
                 .into_inner()
                 .count
                 > 5
@@ -296,25 +296,26 @@ fn at_the_quota_writes_are_refused_and_the_rest_goes_on() {
         };
         kv.txn(without_put)
             .await
-            .expect("transactions that only delete go on");
+            .expect("delete-only transaction should succeed");
         let deleted = kv.delete_range(delete(all(b"key"))).await;
         let revision = deleted
-            .expect("deletes go on")
+            .expect("delete should succeed")
             .into_inner()
             .header
-            .expect("it has one")
+            .expect("response should have a header")
             .revision;
         let compact = little_raft_api::etcdserverpb::CompactionRequest {
             revision,
             physical: true,
         };
-        kv.compact(compact).await.expect("compactions go on");
-        // Whoever has made room finds the alarm, and disarms it. Nothing depends on that.
+        kv.compact(compact).await.expect("compaction should succeed");
+        // The alarm stays listed so that an operator can disarm it, but it no longer blocks
+        // anything.
         assert_eq!(alarms(&server).await, [AlarmType::Nospace]);
         assert!(http(server.address(), "/health").starts_with("HTTP/1.1 200"));
         let stored = kv.put(put("key", 10_000)).await;
-        stored.expect("there is room again");
-        assert!(alarms(&server).await.is_empty(), "a write has ended it");
+        stored.expect("write should succeed again");
+        assert!(alarms(&server).await.is_empty(), "a successful write should clear the alarm");
     });
 }
 
@@ -340,7 +341,7 @@ fn a_transaction_nested_too_deeply_is_refused() {
             let stored = kv.put(put("after", 1)).await;
             stored.unwrap_or_else(|status| panic!("after {depth} levels: {status}"));
         }
-        assert!(refused > 0, "it goes deeper than decoders do");
+        assert!(refused > 0, "the depth should exceed the decoder's limit");
     });
 }
 
@@ -348,7 +349,7 @@ fn a_transaction_nested_too_deeply_is_refused() {
 async fn alarms(server: &Server) -> Vec<AlarmType> {
     let mut client = MaintenanceClient::new(server.channel().await);
     let answer = client.alarm(AlarmRequest::default()).await;
-    let alarms = answer.expect("it has none or some").into_inner().alarms;
+    let alarms = answer.expect("alarm request should succeed").into_inner().alarms;
     alarms.iter().map(|alarm| alarm.alarm()).collect()
 }
 
@@ -356,7 +357,7 @@ async fn alarms(server: &Server) -> Vec<AlarmType> {
 fn http_pages_and_missing_parts_answer() {
     let server = Server::ours();
     // A server is healthy if it has a leader. A successful write proves that there is one.
-    block_on(async { server.kv().await.put(put("key", 1)).await }).expect("it is put");
+    block_on(async { server.kv().await.put(put("key", 1)).await }).expect("put should succeed");
     let health = http(server.address(), "/health");
     assert!(
         health.starts_with("HTTP/1.1 200") && health.ends_with(r#"{"health":"true","reason":""}"#),
@@ -368,38 +369,38 @@ fn http_pages_and_missing_parts_answer() {
         "{version}"
     );
     let vars = http(server.address(), "/debug/vars");
-    let (_, vars) = vars.split_once("\r\n\r\n").expect("it has content");
-    let vars: serde_json::Value = serde_json::from_str(vars).expect("it is JSON");
+    let (_, vars) = vars.split_once("\r\n\r\n").expect("response should have a body");
+    let vars: serde_json::Value = serde_json::from_str(vars).expect("JSON should be valid");
     assert_eq!(vars["raft.status"]["raftState"], "StateLeader", "{vars}");
     assert!(http(server.address(), "/nothing").starts_with("HTTP/1.1 404"));
     let status = block_on(async {
         let path = tonic::codegen::http::uri::PathAndQuery::from_static("/etcdserverpb.KV/Unknown");
         let mut client = tonic::client::Grpc::new(server.channel().await);
-        client.ready().await.expect("it is connected");
+        client.ready().await.expect("channel should be ready");
         let codec = tonic_prost::ProstCodec::<PutRequest, PutRequest>::default();
         client
             .unary(tonic::Request::new(put("a", 1)), path, codec)
             .await
-            .expect_err("it isn't built")
+            .expect_err("unknown method should fail")
     });
     assert_eq!(status.code(), Code::Unimplemented);
     assert!(
         status
             .message()
-            .starts_with("etcdserverpb.KV.Unknown is not built yet"),
+            .starts_with("etcdserverpb.KV.Unknown is not implemented"),
         "{status}"
     );
 }
 
-/// The start of an HTTP/2 connection, with empty settings.
+/// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 fn sends(server: &Server, bytes: &[u8]) -> TcpStream {
-    let mut stream = TcpStream::connect(server.address()).expect("the server listens");
+    let mut stream = TcpStream::connect(server.address()).expect("server should accept connections");
     stream
         .set_read_timeout(Some(TIMEOUT))
-        .expect("a timeout can be set");
-    stream.write_all(bytes).expect("it is sent");
+        .expect("timeout should be set");
+    stream.write_all(bytes).expect("request should be sent");
     stream
 }
 
@@ -407,8 +408,7 @@ fn sends(server: &Server, bytes: &[u8]) -> TcpStream {
 fn garbage_on_the_client_port_is_answered_and_harms_nobody() {
     let mut server = Server::ours();
     block_on(server.kv());
-    // This HTTP/2 frame announces sixteen million bytes. The server must answer with GOAWAY and the error for frame
-    // sizes.
+    // This HTTP/2 frame announces 16 MB. The server must respond with GOAWAY and FRAME_SIZE_ERROR.
     let oversized = [PREFACE, b"\xff\xff\xff\0\0\0\0\0\x01"].concat();
     let mut stream = sends(&server, &oversized);
     let mut answer = Vec::new();
@@ -435,14 +435,14 @@ fn garbage_on_the_client_port_is_answered_and_harms_nobody() {
     block_on(async {
         let mut kv = server.kv().await;
         for (number, byte) in request.iter().enumerate() {
-            dripping.write_all(&[*byte]).expect("it is sent");
+            dripping.write_all(&[*byte]).expect("request should be sent");
             let put = kv.put(put(&format!("key{number}"), 1)).await;
-            put.expect("it is put in spite of them");
+            put.expect("put should succeed despite other connections");
         }
     });
     let mut answer = String::new();
-    dripping.read_to_string(&mut answer).expect("it answers");
-    assert!(answer.starts_with("HTTP/1.1 200"), "slow is fine: {answer}");
+    dripping.read_to_string(&mut answer).expect("server should respond");
+    assert!(answer.starts_with("HTTP/1.1 200"), "a slow request should succeed: {answer}");
     for number in 0..request.len() {
         assert_eq!(value(&server, &format!("key{number}")), b"x");
     }
@@ -458,26 +458,26 @@ const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len()).expect("it is short");
+    let length = u32::try_from(payload.len()).expect("length should be within the limit");
     let head = [&length.to_be_bytes()[1..], &[kind, flags]].concat();
     [&head[..], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Returns the kind and stream of the next frame, or `None` if none comes.
+/// Returns the type and stream ID of the next frame, or `None` if none arrives.
 fn next_frame(stream: &mut TcpStream) -> Option<(u8, u32)> {
     let mut head = [0; 9];
     stream.read_exact(&mut head).ok()?;
     let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
     let mut payload = vec![0; length as usize];
-    stream.read_exact(&mut payload).expect("it is complete");
+    stream.read_exact(&mut payload).expect("frame should be complete");
     let stream = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
     Some((head[3], stream))
 }
 
-/// Returns the headers of a call in HPACK: POST, http, the path, the authority, and the content type.
+/// Returns HPACK-encoded request headers: method, scheme, path, authority and content type.
 fn head(path: &str) -> Vec<u8> {
     let text = |text: &str| {
-        let length = u8::try_from(text.len()).expect("it is short");
+        let length = u8::try_from(text.len()).expect("length should be within the limit");
         [&[length], text.as_bytes()].concat()
     };
     let (path, authority, content) = (text(path), text("test"), text("application/grpc"));
@@ -493,14 +493,15 @@ fn head(path: &str) -> Vec<u8> {
     .concat()
 }
 
-/// Returns a message as gRPC sends it.
+/// Encodes a message with gRPC framing.
 fn message(message: &impl Message) -> Vec<u8> {
     let message = message.encode_to_vec();
-    let length = u32::try_from(message.len()).expect("it is short");
+    let length = u32::try_from(message.len()).expect("length should be within the limit");
     [&[0][..], &length.to_be_bytes(), &message].concat()
 }
 
-/// Deadlines that pass at once cancel calls which the server hasn't even begun. All others on the connection go on.
+/// Deadlines that expire together cancel requests that the server has not started yet. Other
+/// requests on the connection must be unaffected.
 #[test]
 fn hundreds_of_calls_cancelled_together_leave_the_others_alone() {
     let server = Server::ours();
@@ -516,14 +517,14 @@ fn hundreds_of_calls_cancelled_together_leave_the_others_alone() {
     let mut stream = sends(&server, &sent);
     stream
         .write_all(&frame(DATA, END_STREAM, 1, &message(&put("key", 3))))
-        .expect("it is sent");
+        .expect("request should be sent");
     let mut frames = std::iter::from_fn(|| next_frame(&mut stream));
     let answer = frames.find(|(kind, _)| [HEADERS, GOAWAY].contains(kind));
     assert_eq!(answer, Some((HEADERS, 1)));
     assert_eq!(value(&server, "key"), b"xxx");
 }
 
-/// Reads whole answers whose client may never read them. Only so many are made ahead.
+/// A client may never read its responses, so the server must limit how many it prepares in advance.
 #[test]
 fn answers_that_nobody_reads_are_not_piled_up() {
     const MEGABYTES: usize = 10;
@@ -533,7 +534,7 @@ fn answers_that_nobody_reads_are_not_piled_up() {
         let mut kv = server.kv().await;
         for number in 0..MEGABYTES {
             let put = kv.put(put(&format!("key{number}"), 1 << 20)).await;
-            put.expect("it is put");
+            put.expect("put should succeed");
         }
     });
     let all = RangeRequest {
@@ -550,12 +551,12 @@ fn answers_that_nobody_reads_are_not_piled_up() {
     }
     let mut stream = sends(&server, &sent);
     let silence = Some(Duration::from_secs(2));
-    stream.set_read_timeout(silence).expect("it can be set");
+    stream.set_read_timeout(silence).expect("timeout should be set");
     let made = std::iter::from_fn(|| next_frame(&mut stream)).filter(|(kind, _)| *kind == HEADERS);
     let made = made.count();
-    println!("{made} answers of {MEGABYTES} MB were made ahead");
-    assert!((1..=16).contains(&made), "{made} answers");
-    // Whoever reads gets all answers, on whatever connection.
+    println!("{made} responses of {MEGABYTES} MB were prepared in advance");
+    assert!((1..=16).contains(&made), "{made} responses");
+    // A client that does read gets all of its responses.
     block_on(async {
         let kv = server.kv().await;
         let mut reads = tokio::task::JoinSet::new();
@@ -564,7 +565,7 @@ fn answers_that_nobody_reads_are_not_piled_up() {
             reads.spawn(async move { kv.range(all).await });
         }
         while let Some(read) = reads.join_next().await {
-            let answer = read.expect("no panic").expect("it is answered");
+            let answer = read.expect("task should not panic").expect("request should succeed");
             assert_eq!(answer.into_inner().kvs.len(), MEGABYTES);
         }
     });

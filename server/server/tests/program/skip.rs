@@ -1,4 +1,5 @@
-//! The command `skip`. No known command makes the store panic, so the library's tests show the skip itself.
+//! The `skip` command. No known command makes the store panic, so skipping itself is covered by the
+//! library's tests.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -14,7 +15,7 @@ use little_raft_server::serve::ServeError;
 use crate::bound::output;
 use crate::common::Folder;
 
-/// A state machine that counts commands, and panics at an empty one.
+/// A state machine that counts commands and panics on an empty one.
 struct Fragile(u64);
 
 impl RawStateMachine for Fragile {
@@ -45,10 +46,10 @@ fn start(data_dir: &Path) -> Replica<Fragile> {
     replica
         .data_dir(log_dir(data_dir))
         .start(|| Fragile(0))
-        .expect("it starts")
+        .expect("replica should start")
 }
 
-/// Runs a command line in a shell, with our program.
+/// Runs a shell command line, substituting the path of our binary.
 fn run(line: &str) -> Output {
     let line = line.replacen("little-raft", "\"$0\"", 1);
     output(Command::new("/bin/sh").args(["-c", &line, env!("CARGO_BIN_EXE_little-raft")]))
@@ -67,10 +68,10 @@ fn the_command_in_the_message_skips_that_entry_and_no_other() {
             .wait(),
     );
     let Err(reason @ StopReason::Command { .. }) = replica.stop().wait() else {
-        panic!("it has not stopped at the command");
+        panic!("the replica did not stop at the poison entry");
     };
     let message = ServeError::stopped(reason, &data_dir).to_string();
-    let line = message.lines().last().expect("it has a command");
+    let line = message.lines().last().expect("message should end with a command");
 
     let refused = run(&line.replace('@', "0@"));
     assert_eq!(refused.status.code(), Some(1));

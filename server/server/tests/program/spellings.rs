@@ -1,4 +1,4 @@
-//! One address in several spellings is one member.
+//! Different spellings of an address must identify the same member.
 
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ fn soon(server: &Server, args: &[&str]) -> String {
     }
 }
 
-/// Adds a member by a name, and starts it by `start` with its address.
+/// Adds a member by host name, then starts it with its IP address using `start`.
 fn joins_by_its_address(start: impl Fn(&str, &str) -> Server) {
     let (first, port) = (Server::ours(), free_port());
     soon(&first, &["put", "key", "value"]);
@@ -67,7 +67,7 @@ fn no_member_gets_the_address_of_another_in_a_second_spelling() {
         "http://[::1]:1",
     ];
     let added = soon(&server, &add);
-    let id = added.split_whitespace().nth(1).expect("it names the id");
+    let id = added.split_whitespace().nth(1).expect("output should contain the ID");
     let own = server.flag("--initial-advertise-peer-urls");
     let own = own.replace("127.0.0.1:", "LOCALHOST:0");
     for args in [

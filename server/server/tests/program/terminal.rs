@@ -1,16 +1,16 @@
-//! A terminal for programs that behave otherwise in one.
+//! A pseudoterminal for testing interactive behavior.
 
 use std::fs::File;
 
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-/// Opens a terminal: what its user types and sees, and what a program gets.
+/// Opens a pseudoterminal and returns the user's end and the program's end.
 pub fn terminal() -> (File, File) {
-    let user = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
-    grantpt(&user).expect("it is ours");
-    unlockpt(&user).expect("it can be opened");
-    let name = ptsname(&user, Vec::new()).expect("it has a name");
-    let name = name.into_string().expect("it is plain");
+    let user = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("openpt should succeed");
+    grantpt(&user).expect("grantpt should succeed");
+    unlockpt(&user).expect("unlockpt should succeed");
+    let name = ptsname(&user, Vec::new()).expect("ptsname should succeed");
+    let name = name.into_string().expect("name should be UTF-8");
     let program = File::options().read(true).write(true).open(name);
-    (user.into(), program.expect("it can be opened"))
+    (user.into(), program.expect("terminal should open"))
 }

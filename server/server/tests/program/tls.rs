@@ -1,4 +1,4 @@
-//! TLS on the client port, and in the program's own commands.
+//! TLS on the client port and in the client commands.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -15,10 +15,10 @@ use crate::common::{Folder, Server, free_port};
 use crate::ctl::{ctl, soon, text, until};
 
 fn name(path: &Path) -> &str {
-    path.to_str().expect("it is text")
+    path.to_str().expect("value should be UTF-8")
 }
 
-/// Starts a server that wants a certificate of `authority` from its clients.
+/// Starts a server that requires client certificates signed by `authority`.
 fn server(own: &Issued, authority: &Authority) -> Server {
     Server::ours_with(&[
         "--cert-file",
@@ -31,7 +31,7 @@ fn server(own: &Issued, authority: &Authority) -> Server {
     ])
 }
 
-/// Puts a key, and returns what the command says.
+/// Puts a key and returns the command's output or error.
 fn put(server: &Server, authority: &Authority, own: Option<&Issued>) -> Result<String, String> {
     let ca = authority.certificate();
     let mut flags = vec!["--endpoints", &server.client_url, "--cacert", name(&ca)];
@@ -56,7 +56,7 @@ fn who_has_the_right_certificate_is_served_and_everybody_else_hears_why_not() {
     let authority = Authority::new(&folder.0.join("ours"));
     let foreign = Authority::new(&folder.0.join("theirs"));
     let server = server(&authority.issue("server"), &authority);
-    // Whoever says nothing is in nobody's way.
+    // An idle connection must not block other handshakes.
     let address = server.client_url.trim_start_matches("https://");
     until("the port", || TcpStream::connect(address).is_ok());
     let _silent = TcpStream::connect(address);
@@ -64,25 +64,25 @@ fn who_has_the_right_certificate_is_served_and_everybody_else_hears_why_not() {
     let cases = [
         (
             None,
-            "the server wants a certificate: give --cert and --key",
-            "give it a certificate signed by --trusted-ca-file (in etcdctl with --cert and --key)",
+            "the server requires a client certificate: use --cert and --key",
+            "the client needs a certificate signed by --trusted-ca-file (etcdctl: --cert and --key)",
         ),
         (
             Some(authority.issue_until("old", 2020)),
-            "the server's log says why it refuses the certificate in --cert",
+            "see the server's log for why it rejected the certificate in --cert",
             "certificate expired",
         ),
         (
             Some(foreign.issue("client")),
-            "the server's log says why it refuses the certificate in --cert",
-            "or add its CA to that file",
+            "see the server's log for why it rejected the certificate in --cert",
+            "or its CA must be added to that file",
         ),
     ];
     for (certificate, client_says, server_says) in cases {
         let refused = put(&server, &authority, certificate.as_ref());
-        let refused = refused.expect_err("it is refused");
+        let refused = refused.expect_err("certificate should be rejected");
         assert!(refused.contains(client_says), "{certificate:?}: {refused}");
-        // The server writes its log after it has told the client.
+        // The server logs the reason after it has rejected the client.
         until(server_says, || server.said().contains(server_says));
     }
 }
@@ -96,19 +96,19 @@ fn a_client_hears_why_it_cant_trust_the_server() {
     let own = authority.issue("server");
     let server = server(&own, &authority);
     serves(&server, &authority, &client);
-    let refused = put(&server, &foreign, Some(&client)).expect_err("it is signed by another");
-    assert!(refused.contains("name the CA that has signed"), "{refused}");
+    let refused = put(&server, &foreign, Some(&client)).expect_err("unknown CA should be rejected");
+    assert!(refused.contains("use --cacert to specify the CA"), "{refused}");
     authority.issue_until("server", 2020);
-    let refused = put(&server, &authority, Some(&client)).expect_err("it has expired");
+    let refused = put(&server, &authority, Some(&client)).expect_err("expired certificate should be rejected");
     assert!(refused.contains("the server needs a new"), "{refused}");
     let plain = server.client_url.replace("https://", "http://");
     let refused = text(&ctl(&["--endpoints", &plain, "put", "key", "x"]).stderr);
-    assert!(refused.contains("must begin with https://"), "{refused}");
+    assert!(refused.contains("must start with https://"), "{refused}");
     let plain = Server::ours();
     soon(&plain.client_url, &["put", "key", "x"]);
     let secure = plain.client_url.replace("http://", "https://");
     let refused = text(&ctl(&["--endpoints", &secure, "put", "key", "x"]).stderr);
-    assert!(refused.contains("use http://"), "{refused}");
+    assert!(refused.contains("connect with http://"), "{refused}");
 }
 
 #[test]
@@ -125,10 +125,10 @@ fn exchanged_files_count_from_the_next_connection_on() {
         (&new.key, &own.key),
         (&after.certificate(), &before.certificate()),
     ] {
-        fs::copy(new, old).expect("it is writable");
+        fs::copy(new, old).expect("path should be writable");
     }
-    put(&server, &after, Some(&after.issue("client"))).expect("it is of the new authority");
-    put(&server, &after, Some(&before.issue("client"))).expect_err("its authority has gone");
+    put(&server, &after, Some(&after.issue("client"))).expect("new CA should be accepted");
+    put(&server, &after, Some(&before.issue("client"))).expect_err("old CA should be rejected");
 }
 
 #[test]
@@ -151,12 +151,12 @@ fn a_revoked_certificate_lets_nobody_in_any_more() {
     ]);
     serves(&server, &authority, &eve);
     authority.revoke(&[&eve]);
-    put(&server, &authority, Some(&eve)).expect_err("it is revoked");
+    put(&server, &authority, Some(&eve)).expect_err("revoked certificate should be rejected");
     until("the reason", || server.said().contains("Revoked"));
-    put(&server, &authority, Some(&ann)).expect("it is not revoked");
-    // A file without any list would revoke nobody.
-    fs::copy(&ca, &list).expect("it is writable");
-    put(&server, &authority, Some(&eve)).expect_err("the list is missing");
+    put(&server, &authority, Some(&ann)).expect("valid certificate should be accepted");
+    // A file without a CRL must not be treated as an empty list.
+    fs::copy(&ca, &list).expect("path should be writable");
+    put(&server, &authority, Some(&eve)).expect_err("missing CRL should reject clients");
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn a_certificate_that_the_server_has_made_can_be_given_to_clients() {
     assert!(page.contains("etcdserver"), "{page}");
 }
 
-/// etcd serves both, so that a cluster can begin to use TLS.
+/// etcd supports this so that a cluster can migrate to TLS.
 #[test]
 fn one_port_can_be_there_with_and_without_tls() {
     let address = format!("127.0.0.1:{}", free_port());
@@ -206,27 +206,27 @@ fn one_port_can_be_there_with_and_without_tls() {
     assert_eq!(text(&got.stdout), "key\nx\n", "{got:?}");
 }
 
-/// Returns a page as a browser gets it.
-#[allow(deprecated, reason = "the server has the same cryptography")]
+/// Sends an HTTPS GET request and returns the response.
+#[allow(deprecated, reason = "the server uses the same crypto provider")]
 fn page(server: &Server, authority: &Path, path: &str) -> String {
     let mut roots = RootCertStore::empty();
-    let root = CertificateDer::from_pem_file(authority).expect("it is a certificate");
-    roots.add(root).expect("it can be a root");
+    let root = CertificateDer::from_pem_file(authority).expect("certificate should parse");
+    roots.add(root).expect("certificate should be a valid root");
     let config = ClientConfig::builder_with_provider(ring::default_provider().into());
     let config = config.with_safe_default_protocol_versions();
     let config = config
-        .expect("there are ciphers")
+        .expect("provider should support the default TLS versions")
         .with_root_certificates(roots);
-    let name = "localhost".try_into().expect("it is a name");
+    let name = "localhost".try_into().expect("host name should be valid");
     let session = ClientConnection::new(config.with_no_client_auth().into(), name);
-    let session = session.expect("it begins");
+    let session = session.expect("TLS session should start");
     let address = server.client_url.trim_start_matches("https://");
-    let stream = TcpStream::connect(address).expect("the server listens");
+    let stream = TcpStream::connect(address).expect("server should accept connections");
     let mut stream = StreamOwned::new(session, stream);
     let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("it is sent");
+    stream.write_all(request.as_bytes()).expect("request should be sent");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it answers");
+    stream.read_to_string(&mut answer).expect("server should respond");
     answer
 }
 
@@ -263,7 +263,7 @@ fn members_speak_tls_with_each_other_and_with_those_that_join() {
         assert_eq!(soon(&three[1].client_url, &["get", "key"]), "key\nx\n");
         let peer_url = format!("https://127.0.0.1:{}", free_port());
         let plain = peer_url.replace("https://", "http://");
-        // It speaks TLS whatever is said here.
+        // Members use TLS regardless of the scheme given here.
         let add = ["member", "add", "m3", "--peer-urls", &plain];
         soon(&three[0].client_url, &add);
         let members = three[0].flag("--initial-cluster");
@@ -305,7 +305,7 @@ fn the_name_in_a_certificate_stands_for_a_user() {
     assert_eq!(by(&root, &["put", "key", "1"]), Ok(()));
     assert_eq!(by(&ann, &["get", "key"]), Ok(()));
     for (who, args) in [(&ann, &["put", "key", "2"][..]), (&nobody, &["get", "key"])] {
-        let refused = by(who, args).expect_err("it has no right to this");
+        let refused = by(who, args).expect_err("request should be denied");
         assert!(refused.contains("permission denied"), "{refused}");
     }
 }
@@ -334,7 +334,7 @@ fn without_client_cert_auth_a_certificate_names_no_user() {
     as_root("user add root:secret");
     as_root("user grant-role root root");
     as_root("auth enable");
-    let refused = put(&server, &authority, Some(&root)).expect_err("it has given no password");
+    let refused = put(&server, &authority, Some(&root)).expect_err("request without a password should fail");
     assert!(refused.contains("user name is empty"), "{refused}");
     as_root("--user=root:secret put key x");
 }

@@ -1,4 +1,5 @@
-//! The certificates, versions and cipher suites that get in, at the client port and at the peer port. A real etcd is asked the same.
+//! Checks which certificates, TLS versions and cipher suites are accepted on the client and peer
+//! ports, and compares with a real etcd.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -16,11 +17,11 @@ use crate::common::{Folder, Server};
 use crate::ctl::{ctl, soon, until};
 
 const TLS13: u16 = 0x1301;
-/// Suites of TLS 1.2.
+/// TLS 1.2 cipher suites.
 const AES: u16 = 0xc02c;
 const CHACHA: u16 = 0xcca9;
 
-/// An authority, and the certificate that a server has of it.
+/// A certificate authority and a server certificate signed by it.
 struct Site {
     authority: Authority,
     own: Issued,
@@ -39,7 +40,7 @@ impl Site {
         }
     }
 
-    /// Returns the flags for TLS at both ports, and `more`.
+    /// Returns the flags that enable TLS on both ports, together with `more`.
     fn flags(&self, more: &[&str]) -> Vec<String> {
         let files = [
             ("cert-file", &self.own.certificate),
@@ -63,34 +64,35 @@ impl Site {
         check(Server::ours_with(&flags));
         match std::env::var_os("LITTLE_RAFT_ETCD") {
             Some(etcd) => check(Server::etcd_with(Path::new(&etcd), &flags)),
-            None => skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one"),
+            None => skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path"),
         }
     }
 
-    /// Returns whether a port accepts a client that has only this cipher suite.
+    /// Returns `true` if the port at `url` accepts a client that offers only `suite`.
     fn gets_in(&self, url: &str, own: &Issued, suite: u16) -> bool {
-        let read = |path: &Path| certificates(path).expect("it was written");
+        let read = |path: &Path| certificates(path).expect("PEM file should be readable");
         let trust = Trust {
             authorities: read(&self.authority.certificate()),
             ..Trust::default()
         };
         let config = ClientConfig::builder_with_provider(provider_with(&[suite]).into())
             .with_safe_default_protocol_versions()
-            .expect("there is a suite")
+            .expect("cipher suite should be supported")
             .dangerous()
-            .with_custom_certificate_verifier(trust.in_servers().expect("there is an authority"))
+            .with_custom_certificate_verifier(trust.in_servers().expect("CA should be valid"))
             .with_client_auth_cert(
                 read(&own.certificate),
-                key(&own.key).expect("it was written"),
+                key(&own.key).expect("PEM file should be readable"),
             );
-        let name = "localhost".try_into().expect("it is a name");
-        let session = ClientConnection::new(config.expect("they fit").into(), name);
+        let name = "localhost".try_into().expect("host name should be valid");
+        let session = ClientConnection::new(config.expect("key should match the certificate").into(), name);
         let address = url.trim_start_matches("https://");
         until("the port", || TcpStream::connect(address).is_ok());
-        let socket = TcpStream::connect(address).expect("the server listens");
-        socket.set_read_timeout(Some(BOUND)).expect("it can be set");
-        let mut stream = StreamOwned::new(session.expect("it begins"), socket);
-        // A server refuses with an alert of TLS. Else it answers, or hangs up because this is no member's greeting.
+        let socket = TcpStream::connect(address).expect("server should accept connections");
+        socket.set_read_timeout(Some(BOUND)).expect("timeout should be set");
+        let mut stream = StreamOwned::new(session.expect("TLS session should start"), socket);
+        // A rejection is a TLS alert. Otherwise the server responds, or closes the connection
+        // because this is not a peer handshake.
         let request = format!("GET /version HTTP/1.0\r\nFiller: {:200}x\r\n\r\n", "");
         let sent = stream.write_all(request.as_bytes());
         let answer = sent.and_then(|()| stream.read(&mut [0]));
@@ -113,7 +115,8 @@ impl Site {
     }
 }
 
-/// Waits until the server answers. Before that, it opens the peer port for a moment, to see whether that is free.
+/// Waits until the server responds. Before that, it briefly opens the peer port to check that it is
+/// free.
 fn wait_for(site: &Site, client: &str, own: &Issued) {
     let flags = [
         format!("--endpoints={client}"),
@@ -128,7 +131,7 @@ fn wait_for(site: &Site, client: &str, own: &Issued) {
 #[test]
 fn versions_and_cipher_suites_are_restricted_at_both_ports() {
     let site = Site::new();
-    // We don't have the second suite. etcd doesn't start without the third, which is not `AES`.
+    // We do not support the second suite. etcd requires the third, which differs from `AES`.
     let suites = "--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_RSA_WITH_AES_128_CBC_SHA,\
         TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     for (flag, expected) in [
@@ -152,16 +155,16 @@ fn a_server_without_any_cipher_suite_does_not_start() {
     for (flags, says) in [
         (
             &["--cipher-suites=TLS_RSA_WITH_RC4_128_SHA"][..],
-            "names none that this server has",
+            "contains no supported suite",
         ),
         (
             &["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"],
-            "no version of TLS is left",
+            "no usable TLS version",
         ),
         (&["--tls-min-version=TLS1.1"], "TLS1.2, TLS1.3"),
     ] {
         let mut server = Server::ours_with(flags);
-        until("its end", || matches!(server.child.try_wait(), Ok(Some(_))));
+        until("the server to exit", || matches!(server.child.try_wait(), Ok(Some(_))));
         assert!(server.said().contains(says), "{}", server.said());
     }
 }
@@ -170,7 +173,7 @@ fn a_server_without_any_cipher_suite_does_not_start() {
 fn only_certificates_with_an_allowed_name_get_in() {
     let mut site = Site::new();
     let with_host = |name: &str, host: &str| {
-        let host = CertificateParams::new([host.to_owned()]).expect("it is a name");
+        let host = CertificateParams::new([host.to_owned()]).expect("host name should be valid");
         let add = |params: &mut CertificateParams| params.subject_alt_names.extend(host.subject_alt_names);
         site.authority.issue_with(name, add)
     };
@@ -245,7 +248,7 @@ fn a_certificate_of_an_authority_is_as_good_as_any_other() {
             assert_eq!(got_in, [*expected; 2], "{own:?}");
         }
     });
-    // Members and our client accept it of a server, too.
+    // Members and our client also accept it as a server certificate.
     site.own = cases[0].0.clone();
     site.three_agree(&[]);
 }

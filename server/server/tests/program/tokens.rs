@@ -1,4 +1,4 @@
-//! Simple tokens: who can make one, and where it counts.
+//! Simple tokens: who can issue them and where they are valid.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ fn enable_users(server: &Server) {
     }
 }
 
-/// Returns a token of root from this member.
+/// Returns a token for root issued by `server`.
 fn log_in(server: &Server) -> String {
     let mut token = None;
     until("a token", || {
@@ -40,19 +40,19 @@ fn log_in(server: &Server) -> String {
         token = answer.ok().map(|response| response.into_inner().token);
         token.is_some()
     });
-    token.expect("waited for")
+    token.expect("wait should have set a value")
 }
 
-/// Returns whether a member takes a token, once it has all that the others have committed.
+/// Returns `true` if `server` accepts `token` once it has caught up with the cluster.
 fn counts(token: &str, server: &Server) -> bool {
-    // A login is a linearizable read.
+    // Authentication performs a linearizable read.
     log_in(server);
     let mut request = Request::new(RangeRequest {
         key: "key".into(),
         serializable: true,
         ..RangeRequest::default()
     });
-    let token = token.parse().expect("it is text");
+    let token = token.parse().expect("value should be valid metadata");
     request.metadata_mut().insert("token", token);
     let answer = block_on(async { server.kv().await.range(request).await });
     if let Err(status) = &answer {
@@ -65,16 +65,16 @@ fn key_file(server: &Server) -> PathBuf {
     Path::new(&server.flag("--data-dir")).join("token.key")
 }
 
-/// Returns root's token, as somebody makes it who has this key of a member. `genuine` is any token of that member.
+/// Forges a token for root with `key`, copying the header of `genuine`.
 fn forged(genuine: &str, algorithm: Algorithm, key: &EncodingKey) -> String {
     let header = Header {
         alg: algorithm,
-        ..jsonwebtoken::decode_header(genuine).expect("it is a token")
+        ..jsonwebtoken::decode_header(genuine).expect("token header should decode")
     };
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = now.expect("it is after 1970").as_secs();
+    let now = now.expect("clock should be after the Unix epoch").as_secs();
     let claims = json!({"username": "root", "revision": 1000, "iat": now});
-    encode(&header, &claims, key).expect("it can be signed")
+    encode(&header, &claims, key).expect("signing should succeed")
 }
 
 /// Returns the bytes of a backup.
@@ -82,7 +82,7 @@ fn backup(server: &Server) -> Vec<u8> {
     let backup = server.folder.0.join("backup");
     let save = [ROOT, "snapshot", "save", &backup.to_string_lossy()];
     soon(&server.client_url, &save);
-    fs::read(backup).expect("it was saved")
+    fs::read(backup).expect("backup should be readable")
 }
 
 #[test]
@@ -102,22 +102,22 @@ fn nothing_in_a_backup_signs_a_token() {
     enable_users(&server);
     let genuine = log_in(&server);
     let backup = backup(&server);
-    let (signed, signature) = genuine.rsplit_once('.').expect("it is signed");
+    let (signed, signature) = genuine.rsplit_once('.').expect("token should have a signature");
     for bytes in backup.windows(32) {
         for (algorithm, key) in keys_of(bytes) {
             let made = jsonwebtoken::crypto::sign(signed.as_bytes(), &key, algorithm);
-            assert_ne!(made.expect("it can be signed"), signature);
+            assert_ne!(made.expect("signing should succeed"), signature);
         }
     }
-    // The public key is there. It must not pass for a shared secret.
-    let pem = fs::read_to_string(key_file(&server)).expect("the member has a key");
-    let key = rcgen::KeyPair::from_pem(&pem).expect("it is a key");
+    // The backup contains the public key, which must not be accepted as an HMAC secret.
+    let pem = fs::read_to_string(key_file(&server)).expect("token key should exist");
+    let key = rcgen::KeyPair::from_pem(&pem).expect("key should parse");
     let public = EncodingKey::from_secret(key.public_key_raw());
     let confused = forged(&genuine, Algorithm::HS256, &public);
     assert!(!counts(&confused, &server));
 }
 
-/// Returns the keys that 32 bytes may be.
+/// Interprets 32 bytes as each possible kind of signing key.
 fn keys_of(bytes: &[u8]) -> [(Algorithm, EncodingKey); 2] {
     const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
     let private = EncodingKey::from_ed_der(&[PKCS8, bytes].concat());
@@ -132,12 +132,12 @@ fn a_token_counts_on_all_members_until_its_member_has_another_key_or_is_removed(
     let first = log_in(&three[0]);
     assert!(three.iter().all(|server| counts(&first, server)));
     three[0].kill();
-    assert!(counts(&first, &three[1]), "its member is dead");
+    assert!(counts(&first, &three[1]), "the token should be valid while its issuer is down");
     three[0].restart();
-    assert!(counts(&first, &three[0]), "its member has started again");
+    assert!(counts(&first, &three[0]), "the token should be valid after its issuer restarts");
 
     three[0].kill();
-    fs::remove_file(key_file(&three[0])).expect("the member has a key");
+    fs::remove_file(key_file(&three[0])).expect("token key should exist");
     three[0].restart();
     let second = log_in(&three[0]);
     assert!(three.iter().all(|server| !counts(&first, server)));
@@ -146,7 +146,7 @@ fn a_token_counts_on_all_members_until_its_member_has_another_key_or_is_removed(
     let members = soon(&three[1].client_url, &[ROOT, "member", "list"]);
     let row = members.lines().find(|row| row.contains("m0"));
     let id = row.and_then(|row| row.split(',').next());
-    let remove = [ROOT, "member", "remove", id.expect("it is listed")];
+    let remove = [ROOT, "member", "remove", id.expect("member should be listed")];
     let at_another = ["--endpoints", &three[1].client_url];
     until("the removal", || {
         ctl(&[&at_another[..], &remove].concat());
@@ -155,7 +155,8 @@ fn a_token_counts_on_all_members_until_its_member_has_another_key_or_is_removed(
     assert!(!counts(&second, &three[1]));
 }
 
-/// The member that has signed the token doesn't start in the new cluster, so it publishes no other key.
+/// The member that signed the token is not started in the new cluster, so it never publishes a new
+/// key.
 #[test]
 fn no_token_counts_in_a_restored_cluster() {
     let mut three = Server::three_with(&CHEAP_PASSWORDS);
@@ -166,7 +167,7 @@ fn no_token_counts_in_a_restored_cluster() {
     soon(&three[2].client_url, &[ROOT, "snapshot", "save", &backup]);
     three.iter_mut().for_each(Server::kill);
     for server in &mut three[..2] {
-        fs::remove_dir_all(server.flag("--data-dir")).expect("it is there");
+        fs::remove_dir_all(server.flag("--data-dir")).expect("path should exist");
         let flags = [
             "--name",
             "--initial-cluster",

@@ -1,4 +1,4 @@
-//! Traces for a collector of OpenTelemetry.
+//! Export of traces to an OpenTelemetry collector.
 
 mod collector;
 
@@ -16,13 +16,13 @@ use collector::{Collector, attribute};
 
 const ON: &str = "--enable-distributed-tracing";
 const ALL: &str = "--distributed-tracing-sampling-rate=1000000";
-/// Spans leave after 20 ms, and not after five seconds.
+/// Exports spans after 20 ms instead of five seconds.
 const HURRIED: &str = "OTEL_BSP_SCHEDULE_DELAY=20";
-/// The client's own span.
+/// The ID of the client's span.
 const PARENT: u64 = 7;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Puts a key. With a trace, the client says whether it wants this one among the samples.
+/// Puts a key. `trace` is the trace ID and whether the client requests sampling.
 async fn put(server: &Server, trace: Option<(u128, bool)>) -> Result<(), Status> {
     let mut request = Request::new(PutRequest {
         key: "key".into(),
@@ -30,7 +30,7 @@ async fn put(server: &Server, trace: Option<(u128, bool)>) -> Result<(), Status>
     });
     if let Some((trace, is_sampled)) = trace {
         let parent = format!("00-{trace:032x}-{PARENT:016x}-0{}", u8::from(is_sampled));
-        let parent = parent.parse().expect("it is text");
+        let parent = parent.parse().expect("value should be valid metadata");
         request.metadata_mut().insert("traceparent", parent);
     }
     server.kv().await.put(request).await.map(drop)
@@ -46,7 +46,7 @@ async fn until(mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Starts three servers, and returns the leader first.
+/// Starts three servers and returns them with the leader first.
 async fn three(address: &str) -> Vec<Server> {
     let mut servers = Server::three_with(&[ON, address]);
     for server in &servers {
@@ -60,11 +60,11 @@ async fn three(address: &str) -> Vec<Server> {
 
 fn pause(server: &Server) {
     let pid = Pid::from_child(&server.child);
-    kill_process(pid, Signal::STOP).expect("it runs");
-    waitpid(Some(pid), WaitOptions::UNTRACED).expect("it stands still");
+    kill_process(pid, Signal::STOP).expect("process should be running");
+    waitpid(Some(pid), WaitOptions::UNTRACED).expect("process should stop");
 }
 
-/// Puts a key in this trace, while other servers stand still for `PAUSE`.
+/// Puts a key in `trace` while the servers in `paused` are suspended for `PAUSE`.
 async fn slow_put(server: &Server, trace: u128, paused: &[Server]) {
     paused.iter().for_each(pause);
     let resume = async {
@@ -72,18 +72,19 @@ async fn slow_put(server: &Server, trace: u128, paused: &[Server]) {
         until(|| http(server.address(), "/metrics").contains(waits)).await;
         tokio::time::sleep(PAUSE).await;
         for server in paused {
-            kill_process(Pid::from_child(&server.child), Signal::CONT).expect("it is there");
+            kill_process(Pid::from_child(&server.child), Signal::CONT).expect("process should resume");
         }
     };
     let (answer, ()) = tokio::join!(put(server, Some((trace, true))), resume);
-    answer.expect("the others have come back");
+    answer.expect("put should succeed after the pause");
 }
 
 fn names(spans: &[Span]) -> Vec<&str> {
     spans.iter().map(|span| &span.name[..]).collect()
 }
 
-/// Checks that the put in this trace has these stages, one after the other. Returns the stage that has most of the pause, if one has.
+/// Checks that the put in `trace` has the `expected` consecutive stages. Returns the stage that
+/// contains most of the pause, if any.
 async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Option<String> {
     let (call, stages) = collector.call(trace).await;
     assert_eq!(call.name, "etcdserverpb.KV/Put");
@@ -97,7 +98,8 @@ async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Op
     (time(&longest) > PAUSE / 2).then_some(longest.name)
 }
 
-/// A busy disk can make another stage longer than the pause. So a put is tried until it shows the pause, or the test's time is over.
+/// A busy disk can make another stage longer than the pause, so retry until the pause shows or the
+/// test times out.
 #[test]
 fn a_slow_put_shows_where_its_time_went() {
     block_on(async {
@@ -127,11 +129,11 @@ fn a_put_that_fails_shows_the_stage_that_it_never_left() {
         let servers = three(&address).await;
         servers[1..].iter().for_each(pause);
         let failed = put(&servers[0], Some((1, true))).await;
-        failed.expect_err("there is no majority");
+        failed.expect_err("put should fail without a quorum");
         let (call, stages) = collector.call(1).await;
         let code = attribute(&call, "rpc.response.status_code");
         assert_eq!(code.as_deref(), Some("UNAVAILABLE"));
-        assert_eq!(call.status.map(|status| status.code), Some(2), "it is an error");
+        assert_eq!(call.status.map(|status| status.code), Some(2), "the span should have an error status");
         assert_eq!(names(&stages), ["queue", "flush here", "flush there"]);
         assert!(attribute(&stages[2], "little_raft.unfinished").is_some());
     });
@@ -148,8 +150,8 @@ fn the_client_decides_what_is_traced_and_otherwise_the_rate() {
             let instance = "ETCD_EXPERIMENTAL_DISTRIBUTED_TRACING_INSTANCE_ID=one";
             let server = Server::ours_in(&[HURRIED, instance], &[ON, &address, rate]);
             ready(&server).await;
-            put(&server, Some((1, false))).await.expect("it leads");
-            put(&server, Some((2, true))).await.expect("it leads");
+            put(&server, Some((1, false))).await.expect("put should succeed");
+            put(&server, Some((2, true))).await.expect("put should succeed");
             let (call, _) = collector.call(2).await;
             let sender = ["service.name", "service.instance.id"].map(|key| attribute(&call, key));
             assert_eq!(sender, [Some("etcd".into()), Some("one".into())]);
@@ -170,14 +172,14 @@ fn a_collector_that_is_away_costs_no_call_and_one_warning() {
         let mut server = Server::ours_in(&[HURRIED, one_by_one], &[ON, &address, ALL]);
         ready(&server).await;
         for _ in 0..20 {
-            put(&server, None).await.expect("it needs no collector");
+            put(&server, None).await.expect("put should succeed without a collector");
         }
-        until(|| server.said().contains("traces are lost")).await;
+        until(|| server.said().contains("dropping traces")).await;
         let (collector, _) = Collector::start(port);
-        put(&server, Some((1, true))).await.expect("it leads");
+        put(&server, Some((1, true))).await.expect("put should succeed");
         until(|| !collector.spans().is_empty()).await;
         server.stop();
-        assert_eq!(server.said().matches("traces are lost").count(), 1);
+        assert_eq!(server.said().matches("dropping traces").count(), 1);
     });
 }
 
@@ -185,15 +187,15 @@ fn a_collector_that_is_away_costs_no_call_and_one_warning() {
 fn a_collector_that_hangs_holds_up_no_call_and_no_stop() {
     block_on(async {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await;
-        let silent = silent.expect("a free port");
-        let address = silent.local_addr().expect("it is bound");
+        let silent = silent.expect("a port should be free");
+        let address = silent.local_addr().expect("listener should have an address");
         let address = format!("--distributed-tracing-address={address}");
         let small = "OTEL_BSP_MAX_QUEUE_SIZE=16";
         let mut server = Server::ours_in(&[HURRIED, small], &[ON, &address, ALL]);
         ready(&server).await;
-        let _held = silent.accept().await.expect("it connects");
+        let _held = silent.accept().await.expect("exporter should connect");
         for _ in 0..20 {
-            put(&server, None).await.expect("it needs no collector");
+            put(&server, None).await.expect("put should succeed without a collector");
         }
         let begun = Instant::now();
         server.stop();

@@ -1,4 +1,4 @@
-//! Backups that nobody reads: they don't keep the threads that reads of other clients need.
+//! Unread backups must not occupy the threads that other clients' reads need.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn hundreds_of_unread_backups_leave_the_reads_of_others_alone() {
                 value: vec![b'x'; 1 << 20].into(),
                 ..PutRequest::default()
             };
-            kv.put(put).await.expect("there is room");
+            kv.put(put).await.expect("write should succeed");
         }
         let channel = server.channel().await;
         let mut backups = JoinSet::new();
@@ -33,8 +33,8 @@ fn hundreds_of_unread_backups_leave_the_reads_of_others_alone() {
             let mut client = MaintenanceClient::new(channel.clone());
             backups.spawn(async move { client.snapshot(SnapshotRequest {}).await });
         }
-        let first = backups.join_next().await.expect("there are many");
-        let _unread = first.expect("no panic").expect("it is sent");
+        let first = backups.join_next().await.expect("requests should be pending");
+        let _unread = first.expect("task should not panic").expect("backup should start");
         for _ in 0..10 {
             let keys = RangeRequest {
                 key: "key".into(),
@@ -43,8 +43,8 @@ fn hundreds_of_unread_backups_leave_the_reads_of_others_alone() {
                 ..RangeRequest::default()
             };
             let read = tokio::time::timeout(TIMEOUT, kv.range(keys)).await;
-            let read = read.expect("it doesn't wait for backups");
-            assert_eq!(read.expect("it is answered").into_inner().count, 8);
+            let read = read.expect("read should not wait for backups");
+            assert_eq!(read.expect("request should succeed").into_inner().count, 8);
         }
     });
 }

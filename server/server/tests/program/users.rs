@@ -1,4 +1,4 @@
-//! The program's commands for users and roles, asked of a real etcd. All output must be etcdctl's.
+//! Runs our user and role commands against a real etcd. The output must match etcdctl's.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
@@ -12,7 +12,7 @@ use crate::common::skipped::skipped;
 use crate::ctl::{soon, text};
 use crate::terminal::terminal;
 
-/// Runs a command, as its user says it. Returns what it prints, or why it fails.
+/// Runs a command as `user`, and returns its output or error.
 fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
     let mut child = Command::new(env!("CARGO_BIN_EXE_little-raft"))
         .args(["--endpoints", &server.client_url])
@@ -22,9 +22,9 @@ fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("the program starts");
-    let mut stdin = child.stdin.take().expect("it is piped");
-    stdin.write_all(input.as_bytes()).expect("it listens");
+        .expect("process should start");
+    let mut stdin = child.stdin.take().expect("stream should be piped");
+    stdin.write_all(input.as_bytes()).expect("input should be written");
     drop(stdin);
     let output = ended(child, BOUND);
     match output.status.success() {
@@ -36,7 +36,7 @@ fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
 #[test]
 fn users_may_do_what_their_roles_say() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let server = Server::etcd(Path::new(&etcd));
     soon(&server.client_url, &["put", "a", "1"]);
@@ -126,13 +126,13 @@ fn users_may_do_what_their_roles_say() {
     for (user, command, input, printed) in [
         ("ann:one", "get a", "", "a\n1\n"),
         ("ann:one", "put p1 x", "", "OK\n"),
-        // The password is asked for.
+        // The password is read from the prompt.
         ("bob", "user get bob", "new\n", "User: bob\nRoles:\n"),
         ("ann", "get a --password=one", "", "a\n1\n"),
         ("root:pw", "lock door echo held", "", "held\n"),
         ("root:pw", "user get root", "", "User: root\nRoles: root\n"),
         ("root:pw", "auth disable", "", "Authentication Disabled\n"),
-        // Nobody asks who it is any more.
+        // Credentials are no longer checked.
         ("ann:wrong", "get a", "", "a\n1\n"),
     ] {
         say(user, command, input, printed);
@@ -142,7 +142,7 @@ fn users_may_do_what_their_roles_say() {
 #[test]
 fn refusals_say_who_was_meant() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let server = Server::etcd(Path::new(&etcd));
     soon(&server.client_url, &["put", "a", "1"]);
@@ -185,21 +185,21 @@ fn a_terminal_shows_no_password() {
     let (mut keyboard, terminal) = terminal();
     let mut child = Command::new(env!("CARGO_BIN_EXE_little-raft"))
         .args(["--endpoints=127.0.0.1:1", "--user=ann", "get", "a"])
-        .stdin(terminal.try_clone().expect("a descriptor"))
+        .stdin(terminal.try_clone().expect("terminal should be cloned"))
         .stderr(Stdio::piped())
         .spawn()
-        .expect("the program starts");
+        .expect("process should start");
     let mut question = [0; 10];
-    let asks = child.stderr.as_mut().expect("it is piped");
-    asks.read_exact(&mut question).expect("it asks");
+    let asks = child.stderr.as_mut().expect("stream should be piped");
+    asks.read_exact(&mut question).expect("prompt should appear");
     assert_eq!(text(&question), "Password: ");
-    keyboard.write_all(b"secret\n").expect("it listens");
-    // No server is there.
+    keyboard.write_all(b"secret\n").expect("input should be written");
+    // There is no server at this endpoint.
     assert_eq!(ended(child, BOUND).status.code(), Some(1));
-    // From now on, it shows again what is typed.
-    keyboard.write_all(b"open\n").expect("it listens");
+    // Echo is enabled again.
+    keyboard.write_all(b"open\n").expect("input should be written");
     let mut shown = [0; 8];
-    keyboard.read_exact(&mut shown).expect("it shows something");
+    keyboard.read_exact(&mut shown).expect("terminal should have output");
     assert_eq!(text(&shown), "\r\nopen\r\n");
     drop(terminal);
 }

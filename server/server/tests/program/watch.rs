@@ -1,4 +1,4 @@
-//! Watches: what a real etcd answers, and what no client may miss.
+//! Watches: compatibility with a real etcd, and delivery guarantees.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
@@ -26,7 +26,7 @@ use crate::common::Server;
 use crate::common::skipped::skipped;
 use crate::watches::{Watches, channel_of_requests, revision, watch};
 
-/// Something that a client does, and the number of answers that it gets on its stream.
+/// A client action and the number of responses that it causes on the stream.
 type Step = (Do, usize);
 
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ enum Do {
     AskForProgress,
     Put(&'static str, &'static str),
     Delete(&'static str, &'static str),
-    /// Deletes all keys from this one on, and creates it again, in one transaction.
+    /// Deletes all keys from this one onward and recreates it, in one transaction.
     Replace(&'static str),
     Compact(i64),
 }
@@ -58,7 +58,7 @@ fn script() -> Vec<Step> {
         (Put("a", "2"), 1),
         (Put("b", "1"), 0),
         (Delete("a", ""), 1),
-        // From the beginning, with what was there before.
+        // From the first revision, with previous values.
         (Watch(with_previous(watch("a", "c", 1))), 2),
         (Delete("a", "c"), 1),
         (Put("a", "3"), 2),
@@ -67,7 +67,7 @@ fn script() -> Vec<Step> {
         (Cancel(77), 0),
         (Put("a", "4"), 1),
         (Cancel(1), 1),
-        // Ids of the client's choice.
+        // Client-assigned IDs.
         (Watch(numbered(9, watch("x", "", 0))), 1),
         (Watch(numbered(9, watch("y", "", 0))), 1),
         (Put("x", "1"), 1),
@@ -75,13 +75,13 @@ fn script() -> Vec<Step> {
         (Watch(without(FilterType::Nodelete, watch("x", "", 0))), 1),
         (Delete("x", ""), 2),
         (Put("x", "2"), 2),
-        // Ranges without an end, without a start and without a key.
+        // Unbounded and empty ranges.
         (Watch(watch("w", "\0", 0)), 1),
         (Watch(watch("", "\0", 0)), 1),
         (Watch(watch("d", "c", 0)), 1),
         (Put("c", "1"), 1),
         (Put("z", "1"), 2),
-        // The future, and what is compacted.
+        // Future and compacted revisions.
         (Watch(watch("f", "", 15)), 1),
         (Put("f", "1"), 1),
         (Put("f", "2"), 2),
@@ -95,9 +95,9 @@ fn script() -> Vec<Step> {
     ]
 }
 
-/// Returns an answer without what differs from server to server.
+/// Clears the fields of a response that differ between servers.
 fn plain(mut answer: WatchResponse) -> WatchResponse {
-    let header = answer.header.as_mut().expect("each answer has one");
+    let header = answer.header.as_mut().expect("response should have a header");
     (header.cluster_id, header.member_id, header.raft_term) = (0, 0, 0);
     answer
 }
@@ -108,12 +108,12 @@ async fn put(server: &Server, key: &str, value: &str) -> i64 {
         value: value.to_owned().into(),
         ..PutRequest::default()
     };
-    let answer = server.kv().await.put(put).await.expect("it is put");
+    let answer = server.kv().await.put(put).await.expect("put should succeed");
     let header = answer.into_inner().header;
-    header.expect("each answer has one").revision
+    header.expect("response should have a header").revision
 }
 
-/// Returns the answers to each step.
+/// Runs the script and returns the responses to each step.
 async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
     let (mut kv, mut watches) = (
         server.kv().await,
@@ -134,7 +134,7 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
                     value: value.into(),
                     ..PutRequest::default()
                 };
-                kv.put(request).await.expect("it is put");
+                kv.put(request).await.expect("put should succeed");
             }
             Do::Delete(key, range_end) => {
                 let request = DeleteRangeRequest {
@@ -142,7 +142,7 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
                     range_end: range_end.into(),
                     prev_kv: false,
                 };
-                kv.delete_range(request).await.expect("it is deleted");
+                kv.delete_range(request).await.expect("delete should succeed");
             }
             Do::Replace(key) => {
                 let delete = Request::RequestDeleteRange(DeleteRangeRequest {
@@ -161,14 +161,14 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
                     success: [delete, put].map(operation).into(),
                     ..TxnRequest::default()
                 };
-                kv.txn(txn).await.expect("it is done");
+                kv.txn(txn).await.expect("transaction should succeed");
             }
             Do::Compact(revision) => {
                 let request = CompactionRequest {
                     revision,
                     physical: true,
                 };
-                kv.compact(request).await.expect("it is compacted");
+                kv.compact(request).await.expect("compaction should succeed");
             }
         }
         let mut answers = Vec::new();
@@ -185,7 +185,7 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
 #[test]
 fn watches_are_answered_as_by_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let (etcd, ours) = (Server::etcd(Path::new(&etcd)), Server::ours());
     let (theirs, mine) = block_on(async { tokio::join!(run(&etcd), run(&ours)) });
@@ -197,7 +197,7 @@ fn watches_are_answered_as_by_etcd() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// etcd once took such a watch, and served it from revision 1 on.
+/// etcd used to accept such a watch and serve it from revision 1.
 #[test]
 fn a_watch_from_a_negative_revision_is_refused() {
     let server = Server::ours();
@@ -210,7 +210,8 @@ fn a_watch_from_a_negative_revision_is_refused() {
     });
 }
 
-/// A watch without a revision begins after the one in its first answer, however many writes come at that moment.
+/// A watch without a start revision begins right after the revision in its first response, even
+/// under concurrent writes.
 #[test]
 fn a_watch_misses_nothing_that_is_written_while_it_begins() {
     const WATCHES: usize = 500;
@@ -223,14 +224,14 @@ fn a_watch_misses_nothing_that_is_written_while_it_begins() {
                     key: "key".into(),
                     ..PutRequest::default()
                 };
-                kv.put(put).await.expect("it is put");
+                kv.put(put).await.expect("put should succeed");
             }
         });
         let mut watches = Watches::open(server.channel().await).await;
         for _ in 0..WATCHES {
             let created = watches.watch(watch("key", "", 0)).await;
             let first = watches.next().await;
-            let event = first.events[0].kv.as_ref().expect("it has a key");
+            let event = first.events[0].kv.as_ref().expect("event should have a key");
             assert_eq!(event.mod_revision, revision(&created) + 1);
             let watch_id = created.watch_id;
             let cancel = RequestUnion::CancelRequest(WatchCancelRequest { watch_id });
@@ -241,7 +242,7 @@ fn a_watch_misses_nothing_that_is_written_while_it_begins() {
     });
 }
 
-/// Kubernetes takes this answer for proof that its lists are new.
+/// Kubernetes treats a progress notification as proof that its cached lists are up to date.
 #[test]
 fn progress_is_told_only_once_all_watches_have_all_events() {
     const KEYS: usize = 300;
@@ -265,7 +266,8 @@ fn progress_is_told_only_once_all_watches_have_all_events() {
             }
         };
         assert_eq!((heard, revision(&progress)), (KEYS, newest));
-        // A client goes on after the revision that it was told. So it is not told one before the first that it wants.
+        // A client resumes after the reported revision, so progress must not be reported before a
+        // watch's start revision is reached.
         watches.watch(watch("key", "", newest + 4)).await;
         watches.ask_for_progress().await;
         for _ in 0..3 {
@@ -305,7 +307,7 @@ fn an_idle_watch_hears_of_its_progress_by_itself_if_it_asked_for_that() {
     }
 }
 
-/// etcd only closes the connections. Clients go on at another server after either.
+/// etcd just closes the connections. Clients fail over in either case.
 #[test]
 fn a_server_that_stops_ends_calls_without_an_end_and_does_not_wait_for_them() {
     let mut server = Server::ours();
@@ -318,41 +320,41 @@ fn a_server_that_stops_ends_calls_without_an_end_and_does_not_wait_for_them() {
             name: "lock".into(),
             lease: 0,
         };
-        locks.lock(lock.clone()).await.expect("it is free");
+        locks.lock(lock.clone()).await.expect("lock should be free");
         let waiting = tokio::spawn(async move { locks.lock(lock).await });
         let client = server.client();
-        let queue = async || client.get_all("lock/", None).await.expect("it runs").1;
+        let queue = async || client.get_all("lock/", None).await.expect("read should succeed").1;
         while queue().await.len() < 2 {}
         let all = HealthCheckRequest::default();
         let health = HealthClient::new(channel.clone()).watch(all).await;
-        let mut health = health.expect("it is served").into_inner();
-        health.message().await.expect("it is answered");
+        let mut health = health.expect("health watch should start").into_inner();
+        health.message().await.expect("request should succeed");
         let (requests, receiver) = channel_of_requests();
         let unknown = LeaseKeepAliveRequest { id: 1 };
-        requests.send(unknown).await.expect("there is room");
+        requests.send(unknown).await.expect("request should be queued");
         let kept = LeaseClient::new(channel).lease_keep_alive(receiver).await;
-        let mut kept = kept.expect("it is opened").into_inner();
-        kept.message().await.expect("it is answered");
+        let mut kept = kept.expect("stream should open").into_inner();
+        kept.message().await.expect("request should succeed");
         let begun = Instant::now();
-        kill_process(Pid::from_child(&server.child), Signal::TERM).expect("it runs");
+        kill_process(Pid::from_child(&server.child), Signal::TERM).expect("process should be running");
         let ended = [
-            watches.next_or_end().await.expect_err("it is told"),
-            kept.message().await.expect_err("it is told"),
-            waiting.await.expect("no panic").expect_err("it is told"),
+            watches.next_or_end().await.expect_err("request should fail on shutdown"),
+            kept.message().await.expect_err("request should fail on shutdown"),
+            waiting.await.expect("task should not panic").expect_err("request should fail on shutdown"),
         ];
         for ended in ended {
             assert_eq!(ended.message(), "etcdserver: server stopped");
         }
-        assert_eq!(health.message().await.expect("it just ends"), None);
-        while server.child.try_wait().expect("it is ours").is_none() {
-            // Requests under way get 5 seconds.
-            assert!(begun.elapsed() < Duration::from_secs(4), "it waits");
+        assert_eq!(health.message().await.expect("stream should end cleanly"), None);
+        while server.child.try_wait().expect("failed to poll the process").is_none() {
+            // The grace period for in-flight requests is 5 seconds.
+            assert!(begun.elapsed() < Duration::from_secs(4), "shutdown is waiting for the requests");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
 }
 
-/// Only a watch that allows it gets one revision in several answers.
+/// A revision is split across responses only if the watch allows fragments.
 #[test]
 fn a_large_revision_comes_in_parts_if_the_watch_allows_it() {
     const VALUE_BYTES: usize = 700_000;
@@ -376,13 +378,13 @@ fn a_large_revision_comes_in_parts_if_the_watch_allows_it() {
             success: ["a", "b"].map(put).into(),
             ..TxnRequest::default()
         };
-        server.kv().await.txn(txn).await.expect("it is done");
+        server.kv().await.txn(txn).await.expect("transaction should succeed");
         let mut heard = Vec::new();
         for _ in 0..3 {
             let answer = watches.next().await;
             heard.push((answer.watch_id, answer.events.len(), answer.fragment));
         }
-        // Each watch has its turn.
+        // The watches' responses may be interleaved.
         heard.sort_by_key(|(watch, _, _)| *watch);
         assert_eq!(heard, [(0, 2, false), (1, 1, true), (1, 1, false)]);
     });
@@ -396,16 +398,16 @@ fn a_watch_that_needs_a_leader_ends_without_one() {
         let first = || RequestUnion::CreateRequest(watch("key", "", 0));
         let channel = servers[0].channel().await;
         let needy = Watches::open_with(channel.clone(), first(), true).await;
-        let mut needy = needy.expect("there is a leader");
+        let mut needy = needy.expect("cluster should have a leader");
         needy.next().await;
         let mut modest = Watches::open(channel.clone()).await;
         modest.watch(watch("key", "", 0)).await;
         servers[1..].iter_mut().for_each(Server::kill);
-        let ended = needy.next_or_end().await.expect_err("nobody leads");
+        let ended = needy.next_or_end().await.expect_err("watch should end without a leader");
         assert_eq!(ended.message(), "etcdserver: no leader");
         let refused = Watches::open_with(channel, first(), true).await;
-        assert!(refused.is_err(), "nobody leads");
-        // The other one goes on where it was.
+        assert!(refused.is_err(), "new watches should be rejected without a leader");
+        // The other watch resumes where it left off.
         servers[1..].iter_mut().for_each(Server::restart);
         let client = servers[1].client();
         let written = loop {
@@ -414,8 +416,8 @@ fn a_watch_that_needs_a_leader_ends_without_one() {
                 break revision;
             }
         };
-        // An earlier attempt may have been carried out, too.
-        let is_written = |event: &Event| event.kv.as_ref().expect("a key").mod_revision == written;
+        // An earlier attempt may also have been applied.
+        let is_written = |event: &Event| event.kv.as_ref().expect("event should have a key").mod_revision == written;
         while !modest.next().await.events.iter().any(is_written) {}
     });
 }

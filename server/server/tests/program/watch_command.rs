@@ -1,4 +1,4 @@
-//! The command `watch`: it prints what etcdctl prints, and outlives its server.
+//! The `watch` command must match etcdctl's output and survive server failures.
 
 use std::fs::File;
 use std::io::Write;
@@ -9,7 +9,7 @@ use crate::common::skipped::skipped;
 use crate::common::{Folder, Server};
 use crate::ctl::{soon, until};
 
-/// A command that prints into a file until it is dropped.
+/// A command whose output goes to a file. It is killed on drop.
 struct Watching {
     child: Child,
     printed: PathBuf,
@@ -24,28 +24,28 @@ impl Drop for Watching {
 
 impl Watching {
     fn start(program: &Path, args: &[&str], stdin: &str, printed: PathBuf) -> Self {
-        let file = File::create(&printed).expect("it can be made");
+        let file = File::create(&printed).expect("file should be created");
         let mut child = Command::new(program)
             .args(args)
             .env("ETCDCTL_API", "3")
             .stdin(Stdio::piped())
             .stdout(file)
             .spawn()
-            .expect("the program starts");
-        let input = child.stdin.as_mut().expect("it is piped");
-        input.write_all(stdin.as_bytes()).expect("it runs");
+            .expect("process should start");
+        let input = child.stdin.as_mut().expect("stream should be piped");
+        input.write_all(stdin.as_bytes()).expect("input should be written");
         Self { child, printed }
     }
 
     fn text(&self) -> String {
-        std::fs::read_to_string(&self.printed).expect("it is text")
+        std::fs::read_to_string(&self.printed).expect("file should be readable")
     }
 }
 
 #[test]
 fn it_prints_what_etcdctl_prints() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcdctl = Path::new(&etcd).with_file_name("etcdctl");
     let (server, folder) = (Server::ours(), Folder::new());
@@ -76,7 +76,7 @@ fn it_prints_what_etcdctl_prints() {
         };
         let theirs = start(&etcdctl, "theirs");
         let ours = start(Path::new(env!("CARGO_BIN_EXE_little-raft")), "ours");
-        until(&format!("the same from both: {args:?}"), || {
+        until(&format!("identical output for {args:?}"), || {
             let (theirs, ours) = (theirs.text(), ours.text());
             theirs.lines().count() == *lines && theirs == ours
         });
@@ -89,7 +89,7 @@ fn it_goes_on_at_another_server_from_the_next_revision() {
     let folder = Folder::new();
     let urls: Vec<String> = servers.iter().map(|server| server.client_url.clone()).collect();
     let all = urls.join(",");
-    // A put during an election could be repeated, and heard twice.
+    // Wait for a leader, because a put during an election could be retried and produce two events.
     soon(&all, &["get", "key"]);
     soon(&all, &["put", "key", "0"]);
     let args = ["--endpoints", &all, "watch", "key", "--rev=2"];

@@ -1,15 +1,16 @@
-//! A replica whose data directory was wiped, and that may not heal: the others ignore it, and both sides log the reason and the remedy.
+//! When self-healing is disabled, the other members ignore a wiped replica, and both sides log the
+//! reason and the remedy.
 
 use std::fs;
 
 use crate::common::Server;
 use crate::ctl::{members, soon, until};
 
-const OF_ANOTHER: &str = "remove it from the group, move its directory aside and add it anew";
+const OF_ANOTHER: &str = "remove it from the cluster, move its directory aside and add it as a new member";
 const OF_ITSELF: &str =
-    "remove this replica from the group, move its directory aside and add it anew";
+    "remove this replica from the cluster, move its directory aside and add it as a new member";
 
-/// Returns how often the server has logged this advice.
+/// Returns how many times the server has logged `advice`.
 fn told(server: &Server, advice: &str) -> usize {
     server.said().matches(advice).count()
 }
@@ -21,13 +22,13 @@ fn p51_a_wiped_replica_learns_why_nobody_listens_and_the_advice_helps() {
     let (all, others) = (urls.join(","), urls[..2].join(","));
     soon(&all, &["put", "key", "x"]);
     let is_known = || members(&all).iter().any(|row| row.contains(&urls[2]));
-    until("the last one to be known", is_known);
+    until("the last member to be listed", is_known);
     let peer = three[2].flag("--listen-peer-urls");
     let data = three[2].flag("--data-dir");
     three[2].kill();
-    fs::remove_dir_all(&data).expect("it is there");
+    fs::remove_dir_all(&data).expect("path should exist");
     three[2].restart();
-    until("all to say so", || {
+    until("all members to log the remedy", || {
         let others_do = three[..2].iter().all(|server| told(server, OF_ANOTHER) > 0);
         others_do && told(&three[2], OF_ITSELF) > 0
     });
@@ -36,15 +37,15 @@ fn p51_a_wiped_replica_learns_why_nobody_listens_and_the_advice_helps() {
         soon(&others, &["put", &format!("key{number}"), "x"]);
     }
     assert!(told(&three[2], OF_ITSELF) <= 2, "{}", three[2].said());
-    assert_eq!(told(&three[2], OF_ANOTHER), 0, "the others are well");
+    assert_eq!(told(&three[2], OF_ANOTHER), 0, "the other members are healthy");
     assert!(three[..2].iter().all(|server| told(server, OF_ANOTHER) == 1));
 
     three[2].kill();
     let list = members(&others);
     let row = list.iter().find(|row| row.contains(&peer));
     let id = row.and_then(|row| row.split(", ").next());
-    soon(&others, &["member", "remove", id.expect("it is listed")]);
-    fs::remove_dir_all(&data).expect("it is there");
+    soon(&others, &["member", "remove", id.expect("member should be listed")]);
+    fs::remove_dir_all(&data).expect("path should exist");
     soon(&others, &["member", "add", "m2", "--peer-urls", &peer]);
     three[2].set_flag("--initial-cluster-state", "existing");
     three[2].restart();

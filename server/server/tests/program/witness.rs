@@ -28,7 +28,7 @@ fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(begun.elapsed() < TIMEOUT, "waited in vain for {what}");
+        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -57,7 +57,7 @@ fn status(server: &Server) -> Option<Value> {
     status.is_object().then_some(status)
 }
 
-/// Returns the full replica that leads.
+/// Returns the index of the leader, which is a full replica.
 fn leader(three: &[Server]) -> usize {
     until("a leader", || {
         (0..WITNESS).find(|n| {
@@ -70,14 +70,14 @@ fn leader(three: &[Server]) -> usize {
 fn signal(server: &Server, signal: &str) {
     let id = server.child.id().to_string();
     let sent = Command::new("kill").args([signal, &id]).status();
-    assert!(sent.expect("kill starts").success());
+    assert!(sent.expect("kill should run").success());
 }
 
 fn bytes_in(dir: &Path) -> u64 {
-    let entries = std::fs::read_dir(dir).expect("it can be read");
+    let entries = std::fs::read_dir(dir).expect("path should be readable");
     let bytes = entries.map(|entry| {
-        let entry = entry.expect("it can be read");
-        let about = entry.metadata().expect("it is there");
+        let entry = entry.expect("path should be readable");
+        let about = entry.metadata().expect("path should exist");
         match about.is_dir() {
             true => bytes_in(&entry.path()),
             false => about.len(),
@@ -91,7 +91,7 @@ fn all_keys(server: &Server) -> usize {
         &server.client_url,
         &["get", "key", "--prefix", "--count-only"],
     );
-    keys.trim().parse().expect("it is a count")
+    keys.trim().parse().expect("output should be a number")
 }
 
 /// Writes all keys and waits for each acknowledgement.
@@ -130,12 +130,12 @@ fn either_of_two_full_replicas_may_die_beside_a_witness() {
         assert_eq!(
             all_keys(&three[other]),
             written,
-            "all that was acknowledged"
+            "all acknowledged keys should exist"
         );
         put_all(&three[other], keys(written), &value);
         written += 10;
         three[leads].restart();
-        assert_eq!(all_keys(&three[leads]), written, "it catches up");
+        assert_eq!(all_keys(&three[leads]), written, "the restarted replica should catch up");
     }
 }
 
@@ -162,11 +162,11 @@ fn a_witness_says_what_it_is_and_sends_others_on() {
     let three = Server::two_and_a_witness();
     let leads = leader(&three);
     let (full, witness) = (&three[leads].client_url, &three[WITNESS].client_url);
-    let follows = until("it follows", || {
+    let follows = until("the witness to know the leader", || {
         status(&three[WITNESS]).filter(|status| status["leader"].is_u64())
     });
     assert_eq!(follows["isWitness"], true);
-    let why = format!("a witness and has no data: ask another one, like the leader, m{leads}, ");
+    let why = format!("a witness and has no data: try another member, such as the leader, m{leads}, ");
     for args in [
         &["get", "a"][..],
         &["put", "a", "b"],
@@ -176,7 +176,7 @@ fn a_witness_says_what_it_is_and_sends_others_on() {
     ] {
         refused(witness, args, &why);
     }
-    // A client with other endpoints tries these next, also for writes, since the witness has done nothing.
+    // The client fails over even for writes, because the witness has applied nothing.
     let both = format!("{witness},{full}");
     assert_eq!(soon(&both, &["put", "a", "b"]), "OK\n");
     assert_eq!(soon(&both, &["get", "a"]), "a\nb\n");
@@ -193,8 +193,8 @@ fn a_witness_says_what_it_is_and_sends_others_on() {
         assert_eq!(row[1], "started", "{row:?}");
         let to_witness = ["move-leader", row[0]];
         if is_witness {
-            assert_eq!(row[4], "", "nobody is to ask it");
-            refused(full, &to_witness, "a witness never leads");
+            assert_eq!(row[4], "", "a witness should publish no client URL");
+            refused(full, &to_witness, "a witness cannot become leader");
         }
     }
     let shown = soon(&both, &["status", "-w", "table"]);
@@ -211,7 +211,7 @@ fn a_witness_joins_and_leaves() {
         let add = ["member", "add", name, "--peer-urls", &peer];
         let added = soon(&first.client_url, &[&add[..], flags].concat());
         let joined = Server::joining(name, &peer, &members, flags);
-        until("it votes", || {
+        until("the new member to become a voter", || {
             let rows = soon(&first.client_url, &["member", "list"]);
             let is_it = |row: &&str| row.contains(&peer) && row.split(", ").nth(5) == Some("false");
             rows.lines()
@@ -235,18 +235,18 @@ fn a_witness_joins_and_leaves() {
     let rows = soon(&first.client_url, &["member", "list"]);
     let row = rows.lines().find(|row| row.ends_with(", true"));
     let id = row
-        .expect("it is listed")
+        .expect("member should be listed")
         .split(", ")
         .next()
-        .expect("it has an id");
+        .expect("row should have an ID");
     soon(&first.client_url, &["member", "remove", id]);
-    let ended = until("it ends", || {
-        witness.child.try_wait().expect("it can be waited for")
+    let ended = until("the server to exit", || {
+        witness.child.try_wait().expect("failed to wait for the process")
     });
     assert_eq!(ended.code(), Some(0), "{}", witness.said());
 }
 
-/// A full replica refuses a witness's data directory, and a witness refuses a full replica's.
+/// A full replica rejects a witness's data directory, and vice versa.
 #[test]
 fn a_directory_stays_what_it_was() {
     let mut three = Server::two_and_a_witness();
@@ -257,20 +257,20 @@ fn a_directory_stays_what_it_was() {
     let mut recover = Command::new(env!("CARGO_BIN_EXE_little-raft"));
     let said = output(recover.args(["recover", "--data-dir", &dirs[1]]));
     let said = text(&said.stderr);
-    assert!(said.contains("is a witness, without a state"), "{said}");
+    assert!(said.contains("is a witness and has no state"), "{said}");
     three[0].set_flag("--data-dir", &dirs[1]);
     three[WITNESS].set_flag("--data-dir", &dirs[0]);
     for (n, why) in [
-        (0, "is a witness's, without data: start it with --witness"),
+        (0, "belongs to a witness; start it with --witness"),
         (
             WITNESS,
-            "is a full replica's, with data: start it without --witness",
+            "belongs to a full member; start it without --witness",
         ),
     ] {
         three[n].restart();
         let child = &mut three[n].child;
-        let ended = until("it ends", || {
-            child.try_wait().expect("it can be waited for")
+        let ended = until("the server to exit", || {
+            child.try_wait().expect("failed to wait for the process")
         });
         assert_eq!(ended.code(), Some(1));
         assert!(three[n].said().contains(why), "{}", three[n].said());
@@ -286,13 +286,13 @@ fn who_is_started_as_another_kind_than_it_was_added_says_so() {
     let add = ["member", "add", "w", "--witness", "--peer-urls", &peer];
     soon(&first.client_url, &add);
     let mut full = Server::joining("w", &peer, &members, &[]);
-    let ended = until("it ends", || {
-        full.child.try_wait().expect("it can be waited for")
+    let ended = until("the server to exit", || {
+        full.child.try_wait().expect("failed to wait for the process")
     });
     assert_eq!(ended.code(), Some(1));
     let said = full.said();
     assert!(
-        said.contains("has this member for a witness") && said.contains("start it with --witness"),
+        said.contains("is registered in the cluster as a witness") && said.contains("start it with --witness"),
         "{said}"
     );
 }

@@ -1,4 +1,4 @@
-//! Random requests about few keys and leases, so that they concern each other.
+//! Generates random requests over a few keys and leases, so that they interact.
 
 use bytes::Bytes;
 use little_raft_api::etcdserverpb::compare::TargetUnion;
@@ -14,12 +14,12 @@ use crate::step::Step;
 
 const KEYS: &[&str] = &["a", "ab", "b", "c"];
 const ENDS: &[&str] = &["", "", "", "b", "c", "d", "a", "\0"];
-/// Ids of leases. The last one is never granted.
+/// Lease IDs. The last one is never granted.
 const LEASES: &[i64] = &[1, 2, 3, 99];
 const VALUES: &[&str] = &["", "1", "2"];
-/// Far longer than a story, so that no lease ends by itself.
+/// Much longer than a scenario, so that no lease expires.
 const TTL: (u64, u64) = (1_000, 1_003);
-/// The most operations of a branch, and the deepest transaction within others.
+/// The limits on operations per branch and on transaction nesting.
 const OPERATIONS: u64 = 4;
 const DEPTH: u64 = 2;
 
@@ -69,13 +69,13 @@ impl Draw {
         self.random.pick(LEASES)
     }
 
-    /// Returns a revision not long ago, and sometimes one in the future.
+    /// Returns a recent revision, or occasionally a future one.
     fn revision(&mut self) -> i64 {
         let ago = self.random.below(20) as i64 - 2;
         (self.newest - ago).max(0)
     }
 
-    /// Returns a revision in one of some cases, else none.
+    /// Returns a revision with a probability of `permille` thousandths, and otherwise 0.
     fn revision_in(&mut self, permille: u64) -> i64 {
         match self.random.chance(permille) {
             true => self.revision(),
@@ -110,7 +110,7 @@ impl Draw {
 
     fn put(&mut self) -> PutRequest {
         let (ignore_value, ignore_lease) = (self.random.chance(120), self.random.chance(120));
-        // A few of them have what they must not have.
+        // Occasionally generate an invalid combination.
         let has_value = !ignore_value || self.random.chance(50);
         let has_lease = self.random.chance(300) && (!ignore_lease || self.random.chance(100));
         PutRequest {
@@ -180,7 +180,8 @@ impl Draw {
             3..6 => Request::RequestPut(self.put()),
             6..8 => {
                 let mut delete = self.delete();
-                // etcd 3.5.1 overlooks that such a range has keys which the transaction puts, and may end with a panic.
+                // etcd 3.5.1 does not detect that such a range overlaps the transaction's puts, and
+                // may panic.
                 if delete.range_end == "\0" {
                     delete.range_end = "d".into();
                 }

@@ -1,7 +1,7 @@
-//! The watches of a story.
+//! The watches of a scenario.
 //!
-//! Servers group events into answers as they like, and send them when they like. So a story goes on until it matters
-//! what was heard, and then waits for all of it.
+//! Servers batch events and time their responses differently, so a scenario continues until the
+//! events matter and then waits for all of them.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use tonic::transport::Channel;
 
 use crate::watches::{Watches, watch};
 
-/// The longest time that a server may take for an event.
+/// The timeout for receiving an event.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 pub struct Listener {
     watches: Watches,
-    /// Hears everything. What each other watch must hear follows from it.
+    /// A watch on all keys, from which the expected events of the other watches are derived.
     chronicle: Watches,
     happened: Vec<Event>,
     heard: Vec<Heard>,
@@ -26,24 +26,25 @@ pub struct Listener {
     compacted: i64,
 }
 
-/// What one watch has heard.
+/// The events received by one watch.
 struct Heard {
     id: i64,
     request: WatchCreateRequest,
-    /// The first revision that it wants.
+    /// The start revision.
     start: i64,
     is_open: bool,
-    /// Its first events were compacted when it began, so it only hears that.
+    /// Whether the start revision was already compacted, in which case the watch receives only a
+    /// cancellation.
     is_too_late: bool,
     count: usize,
-    /// What it heard since this was last told.
+    /// The events received since the last comparison.
     news: Vec<String>,
 }
 
 impl Heard {
-    /// Returns whether it must hear of an event.
+    /// Returns `true` if the watch must receive `event`.
     fn wants(&self, event: &Event) -> bool {
-        let kv = event.kv.as_ref().expect("it has a key");
+        let kv = event.kv.as_ref().expect("event should have a key");
         let begin = match self.request.key.is_empty() {
             true => &[0],
             false => &self.request.key[..],
@@ -77,8 +78,8 @@ impl Listener {
         }
     }
 
-    /// Ends the watches that had nothing to hear so far. If they began in the past, a compaction ends them in etcd or not: that
-    /// depends on whether it has looked for old events by then.
+    /// Cancels the watches that have received no events. In etcd, whether a compaction cancels such
+    /// a watch depends on whether the server has already scanned for its past events.
     pub async fn end_silent(&mut self) {
         let silent = self.heard.iter().filter(|watch| watch.is_open && watch.count == 0);
         let silent: Vec<i64> = silent.map(|watch| watch.id).collect();
@@ -91,7 +92,7 @@ impl Listener {
         self.compacted = revision;
     }
 
-    /// Begins a watch. Returns the first answer.
+    /// Creates a watch and returns the first response.
     pub async fn watch(&mut self, request: WatchCreateRequest) -> Option<WatchResponse> {
         let create = RequestUnion::CreateRequest(request.clone());
         self.watches.ask(create).await;
@@ -119,7 +120,8 @@ impl Listener {
         Some(created)
     }
 
-    /// Ends a watch. Nobody answers if there was none with this id. One that has ended is left out: etcd tells its end again.
+    /// Cancels a watch. The server does not respond to an unknown ID. Watches that have already
+    /// ended are skipped, because etcd would repeat their cancellation.
     pub async fn cancel(&mut self, watch_id: i64) {
         let has_ended = |watch: &Heard| watch.id == watch_id && !watch.is_open;
         if self.heard.iter().any(has_ended) {
@@ -139,23 +141,23 @@ impl Listener {
     fn hear(&mut self, answer: WatchResponse) {
         let id = answer.watch_id;
         let heard = self.heard.iter_mut().find(|watch| watch.id == id && watch.is_open);
-        let heard = heard.unwrap_or_else(|| panic!("no watch wants it: {answer:?}"));
+        let heard = heard.unwrap_or_else(|| panic!("response for an unknown watch: {answer:?}"));
         heard.count += answer.events.len();
         let events = answer.events.iter().map(|event| format!("{event:?}"));
         heard.news.extend(events);
         if answer.canceled {
             heard.is_open = false;
             let (revision, reason) = (answer.compact_revision, answer.cancel_reason);
-            heard.news.push(format!("the end ({revision}, {reason:?})"));
+            heard.news.push(format!("canceled ({revision}, {reason:?})"));
         }
     }
 
-    /// Waits until all watches have heard everything up to the newest revision. Returns what is new.
+    /// Waits until all watches have caught up with revision `newest`, and returns their new events.
     pub async fn settle(&mut self, newest: i64) -> Vec<String> {
         let last = |events: &[Event]| events.last()?.kv.as_ref().map(|kv| kv.mod_revision);
         while last(&self.happened).unwrap_or(1) < newest {
             let Some(answer) = next(&mut self.chronicle).await else {
-                return vec![format!("a watch of everything is not told of {newest}")];
+                return vec![format!("the watch on all keys did not reach revision {newest}")];
             };
             self.happened.extend(answer.events);
         }
@@ -166,15 +168,15 @@ impl Listener {
             }
         }
         let with_news = self.heard.iter_mut().filter(|watch| !watch.news.is_empty());
-        let told = with_news.map(|watch| format!("watch {} heard {}", watch.id, watch.news.join(", ")));
+        let told = with_news.map(|watch| format!("watch {} received {}", watch.id, watch.news.join(", ")));
         let told = told.collect();
         self.heard.iter_mut().for_each(|watch| watch.news.clear());
         told
     }
 }
 
-/// Returns the next answer, or `None` if there is none in time.
+/// Returns the next response, or `None` on timeout.
 async fn next(watches: &mut Watches) -> Option<WatchResponse> {
     let answer = timeout(PATIENCE, watches.answers.message()).await.ok()?;
-    answer.expect("the stream goes on")
+    answer.expect("stream should continue")
 }

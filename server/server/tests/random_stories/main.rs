@@ -1,7 +1,9 @@
-//! Random requests to a real etcd and to our server. All answers must be equal, and so must be all that watches hear.
+//! Sends random requests to a real etcd and to our server. All responses and watch events must be
+//! equal.
 //!
-//! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `program/differential.rs`. Each story has a seed and two new servers.
-//! There are stories for `LITTLE_RAFT_STORIES_SECONDS`, beginning with the seed `LITTLE_RAFT_STORIES_SEED`.
+//! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `program/differential.rs`. Each scenario
+//! has its own seed and two new servers. Scenarios run for `LITTLE_RAFT_STORIES_SECONDS`, starting
+//! with the seed `LITTLE_RAFT_STORIES_SEED`.
 
 #[path = "../bound/mod.rs"]
 mod bound;
@@ -36,21 +38,22 @@ const SEED: &str = "LITTLE_RAFT_STORIES_SEED";
 const SECONDS: &str = "LITTLE_RAFT_STORIES_SECONDS";
 const SECONDS_DEFAULT: u64 = 6;
 const STEPS: usize = 500;
-/// The newest revision is looked up after so many steps.
+/// The number of steps between lookups of the latest revision.
 const STEPS_A_LOOK: usize = 5;
-/// The stories that are told at once. Most of their time, they wait.
+/// The number of concurrent scenarios, which spend most of their time waiting.
 const TELLERS: usize = 3;
-/// Time for making a failure shorter.
+/// The time budget for shrinking a failure.
 const SHORTENING: Duration = Duration::from_secs(90);
 
-/// The first difference between the answers of the two servers, and the steps up to there.
+/// The first difference between the two servers' responses, and the steps that led to it.
 struct Difference {
     story: Vec<Step>,
     theirs: Vec<String>,
     mine: Vec<String>,
 }
 
-/// Tells a story to new servers. `next` returns the next step after a revision.
+/// Runs a scenario against two new servers. `next` returns the next step, given the latest
+/// revision.
 fn tell(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Difference> {
     let (etcd, ours) = (Server::etcd(etcd), Server::ours());
     bound::block_on(async {
@@ -83,7 +86,7 @@ fn tell(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Differ
     })
 }
 
-/// Tells the story of a seed, or as much of it as there is time for.
+/// Runs the scenario for `seed` until it ends or time runs out.
 fn tell_random(etcd: &Path, seed: u64, has_time: impl Fn() -> bool) -> Option<Difference> {
     let mut draw = Draw {
         random: Random::new(seed),
@@ -104,19 +107,19 @@ fn tell_again(etcd: &Path, story: &[Step]) -> Option<Difference> {
 
 fn number(variable: &str, default: u64) -> u64 {
     let text = std::env::var(variable);
-    text.map_or(default, |text| text.parse().expect("it is a number"))
+    text.map_or(default, |text| text.parse().expect("value should be a number"))
 }
 
 #[test]
 fn random_requests_are_answered_as_by_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcd = Path::new(&etcd);
     let time = Duration::from_secs(number(SECONDS, SECONDS_DEFAULT));
     let (begun, first) = (Instant::now(), number(SEED, 1));
     let next = AtomicU64::new(first);
-    // A single story is told to its end.
+    // A time limit of zero runs a single scenario to completion.
     let has_time = || time.is_zero() || begun.elapsed() < 2 * time;
     let tell_some = || loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -130,16 +133,16 @@ fn random_requests_are_answered_as_by_etcd() {
     let tellers = if time.is_zero() { 1 } else { TELLERS };
     let found = std::thread::scope(|scope| {
         let tellers: Vec<_> = (0..tellers).map(|_| scope.spawn(tell_some)).collect();
-        { tellers.into_iter() }.find_map(|teller| teller.join().expect("it doesn't panic"))
+        { tellers.into_iter() }.find_map(|teller| teller.join().expect("task should not panic"))
     });
     if let Some((seed, difference)) = found {
         panic!("{}", describe(etcd, seed, difference));
     }
     let next = next.into_inner();
-    println!("{} stories, from seed {first} on", next - first);
+    println!("{} scenarios, starting at seed {first}", next - first);
 }
 
-/// Makes the story shorter, and tells how the answers differ.
+/// Shrinks the scenario and describes how the responses differ.
 fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     let begun = Instant::now();
     let first = difference.story.clone();
@@ -170,7 +173,7 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     };
     let story: Vec<String> = story.iter().map(|step| format!("{step:?}")).collect();
     format!(
-        "the last of these steps is answered differently:\n{}\netcd: {}\nours: {}\nagain: \
+        "the responses to the last of these steps differ:\n{}\netcd: {}\nours: {}\nto reproduce: \
          {SEED}={seed} {SECONDS}=0 cargo test -p littleraft-server --test random_stories",
         story.join("\n"),
         only(&theirs, &mine),

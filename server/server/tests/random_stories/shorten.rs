@@ -1,6 +1,7 @@
-//! Makes a story that fails shorter.
+//! Shrinks failing scenarios.
 
-/// Leaves out as much as possible such that `fails` still holds: first large parts, at last single items.
+/// Removes as many steps as possible while `fails` still holds, starting with large chunks and
+/// ending with single steps.
 pub fn shorten<T: Clone>(story: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut story = story;
     let mut length = story.len().div_ceil(2);
@@ -21,7 +22,8 @@ pub fn shorten<T: Clone>(story: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> 
     }
 }
 
-/// Makes each item as simple as possible such that `fails` still holds. `simpler` returns slightly simpler items.
+/// Simplifies each step as far as possible while `fails` still holds. `simpler` returns the
+/// candidates for a step.
 pub fn simplify<T: Clone>(
     mut story: Vec<T>,
     simpler: impl Fn(&T) -> Vec<T>,

@@ -1,4 +1,4 @@
-//! One of the two servers that are told a story.
+//! One of the two servers that run a scenario.
 
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_api::etcdserverpb::lease_client::LeaseClient;
@@ -21,7 +21,7 @@ pub struct Side {
 impl Side {
     pub async fn new(server: &Server) -> Self {
         let channel = server.channel().await;
-        // Watches have connections of their own, since a client that doesn't listen holds up its connection.
+        // Watches use separate connections, because unread responses block a connection.
         let others = [server.channel().await, server.channel().await];
         Self {
             kv: KvClient::new(channel.clone()),
@@ -35,17 +35,17 @@ impl Side {
             key: "\0".into(),
             ..RangeRequest::default()
         };
-        let answer = self.kv.range(any).await.expect("it serves").into_inner();
-        answer.header.expect("each answer has one").revision
+        let answer = self.kv.range(any).await.expect("read should succeed").into_inner();
+        answer.header.expect("response should have a header").revision
     }
 
-    /// Waits until all watches have heard everything. Returns what is new.
+    /// Waits until all watches have caught up, and returns their new events.
     pub async fn settle(&mut self) -> Vec<String> {
         let newest = self.newest().await;
         self.listener.settle(newest).await
     }
 
-    /// Returns the answers to a request, without what differs between two servers.
+    /// Returns the responses to a step, without the fields that differ between servers.
     pub async fn answers(&mut self, step: Step) -> Vec<String> {
         let mut told = Told::default();
         match step {
@@ -54,7 +54,8 @@ impl Side {
             Step::Delete(request) => told.tell("delete", self.kv.delete_range(request).await),
             Step::Txn(request) => told.tell("txn", self.kv.txn(request).await),
             Step::Compact(request) => {
-                // A watch that is behind may be overtaken, or not.
+                // Whether a compaction cancels a lagging watch is nondeterministic, so catch up
+                // first.
                 told.answers = self.settle().await;
                 self.listener.end_silent().await;
                 let compacted = self.kv.compact(request).await;
@@ -68,7 +69,7 @@ impl Side {
             Step::KeepAlive(request) => {
                 let request = tokio_stream::iter([request]);
                 let alive = self.lease.lease_keep_alive(request).await;
-                let mut alive = alive.expect("it is answered").into_inner();
+                let mut alive = alive.expect("request should succeed").into_inner();
                 told.tell("keep alive", alive.message().await.map(Response::new));
             }
             Step::TimeToLive(request) => {
@@ -76,7 +77,7 @@ impl Side {
                 if let Ok(left) = &mut left {
                     let left = left.get_mut();
                     left.ttl = left.ttl.min(0);
-                    // etcd gives them in any order.
+                    // etcd returns the keys in arbitrary order.
                     left.keys.sort_unstable();
                 }
                 told.tell("time to live", left);
@@ -84,14 +85,14 @@ impl Side {
             Step::Leases => {
                 let mut leases = self.lease.lease_leases(LeaseLeasesRequest {}).await;
                 if let Ok(leases) = &mut leases {
-                    // The first to end is the first here, and that depends on the clock.
+                    // Leases are listed by expiry time, which depends on the clock.
                     leases.get_mut().leases.sort_by_key(|lease| lease.id);
                 }
                 told.tell("leases", leases);
             }
             Step::Watch(request) => {
                 let created = self.listener.watch(request).await;
-                let created = created.ok_or_else(|| tonic::Status::unknown("no answer"));
+                let created = created.ok_or_else(|| tonic::Status::unknown("no response"));
                 told.tell("watch", created.map(Response::new));
             }
             Step::Cancel(id) => {

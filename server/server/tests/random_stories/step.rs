@@ -1,4 +1,4 @@
-//! One request of a story.
+//! A single request in a scenario.
 
 use little_raft_api::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
@@ -19,12 +19,13 @@ pub enum Step {
     TimeToLive(LeaseTimeToLiveRequest),
     Leases,
     Watch(WatchCreateRequest),
-    /// Ends the watch with this id.
+    /// Cancels the watch with this ID.
     Cancel(i64),
 }
 
 impl Step {
-    /// Returns a transaction without one of its parts, for each part. Other requests have none.
+    /// Returns every variant of a transaction with one comparison or operation removed. Other
+    /// requests have no variants.
     pub fn simpler(&self) -> Vec<Self> {
         let Self::Txn(txn) = self else {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! The commands of clients.
+//! Generates random client commands.
 
 use bytes::Bytes;
 use little_raft_api::authpb::Permission;
@@ -17,7 +17,8 @@ use crate::model::Model;
 
 const TTL: i64 = 3;
 
-/// Draws a command. Its proposer knows the state `seen`, which may be an old one when the command is applied.
+/// Generates a command based on the state `seen`, which may be outdated by the time the command is
+/// applied.
 pub fn command(chance: &mut Chance<'_>, seen: &Model) -> Vec<u8> {
     let key = vec![b'a' + chance.below(20) as u8];
     let mut user = pick(
@@ -39,14 +40,15 @@ pub fn command(chance: &mut Chance<'_>, seen: &Model) -> Vec<u8> {
         }),
         9..=14 => lease_command(chance),
         15..=21 if !seen.rights.are_enabled => step_to_rights(chance),
-        // Most of these come while rights don't count: each change makes the callers of all waiting commands unknown.
+        // Make most permission changes while authentication is disabled, because each one
+        // invalidates the callers of all pending commands.
         22..=44 if !seen.rights.are_enabled => rights_command(chance),
         15..=18 => {
             user = pick(chance, &["root", "root", "root", &user]);
             rights_command(chance)
         }
         _ => Kind::Put(PutRequest {
-            // Some of them exist.
+            // Only some of these leases exist.
             lease: chance.below(8).saturating_sub(3) as i64,
             value: Bytes::from(vec![chance.below(256) as u8; chance.below(200) as usize]),
             key: key.into(),
@@ -73,7 +75,7 @@ fn lease_command(chance: &mut Chance<'_>) -> Kind {
     }
 }
 
-/// Draws one of the three commands after which rights count.
+/// Generates one of the three commands needed to enable authentication.
 fn step_to_rights(chance: &mut Chance<'_>) -> Kind {
     match chance.below(3) {
         0 => add_user("root".into()),

@@ -1,5 +1,5 @@
-//! What all replicas of a run have seen so far. States are known by the store's digest, which the simulator compares. So a store that
-//! starts or gets a snapshot finds the model of its state.
+//! The states that any replica has reached, keyed by the store's digest. A store that restarts or
+//! installs a snapshot uses its digest to find the matching model.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,44 +14,45 @@ pub struct Known(Arc<Mutex<Seen>>);
 
 #[derive(Default)]
 struct Seen {
-    /// The hash of all that a store has on its disk, by digest and compacted revision: a compaction changes only the hash. The first
-    /// store sets it, and later ones must match.
+    /// The hash of a store's contents, keyed by digest and compacted revision, because compaction
+    /// changes the hash but not the digest. The first store sets the value, and later ones must
+    /// match it.
     hashes: BTreeMap<(u64, i64), u32>,
     models: BTreeMap<u64, Arc<Model>>,
-    /// The state of the store that was looked at last.
+    /// The model of the most recently inspected store.
     last: Arc<Model>,
     /// How often each situation was reached.
     counts: BTreeMap<&'static str, u64>,
 }
 
 fn digest(store: &Store) -> u64 {
-    store.digest().expect("the store has one")
+    store.digest().expect("store should have a digest")
 }
 
 impl Known {
     fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock().expect("nobody panics with it")
+        self.0.lock().expect("lock should not be poisoned")
     }
 
     pub fn compare(&self, store: &Store) {
-        let (digest, hash) = (digest(store), store.reader().hash().expect("nothing rots"));
+        let (digest, hash) = (digest(store), store.reader().hash().expect("store should not be corrupt"));
         let state = (digest, store.reader().compacted());
         let first = *self.seen().hashes.entry(state).or_insert(hash);
-        assert_eq!(first, hash, "two stores differ with the digest {digest}");
+        assert_eq!(first, hash, "two stores with digest {digest} have different contents");
     }
 
-    /// Returns what this store should be.
+    /// Returns the model for the store's current state.
     pub fn model(&self, store: &Store) -> Arc<Model> {
         let model = match digest(store) {
             0 => Some(Arc::default()),
             digest => self.seen().models.get(&digest).cloned(),
         };
-        let model = model.expect("commands have led to the store's state");
+        let model = model.expect("store state should match a known model");
         self.seen().last = model.clone();
         model
     }
 
-    /// Notes what this store should be after a command.
+    /// Records the model for the store's state after a command.
     pub fn note(&self, store: &Store, model: Model) {
         self.seen().models.insert(digest(store), Arc::new(model));
     }

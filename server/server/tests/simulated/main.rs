@@ -1,7 +1,13 @@
-//! The store in whole simulated replicas with faulty disks: power fails during writes, flushes fail, and disks fill up.
-//! Acknowledged writes are kept. Stores at the same entry have the same history, and stores at the same revision have
-//! the same content. Leaders end the leases whose time is over, and none before. Each command ends as in a small model, by the
-//! rights at its place in the log, and watchers hear the events of that model.
+//! Runs the store in simulated replicas with power failures, failed syncs and full disks, and
+//! checks that:
+//!
+//! - Acknowledged writes are never lost.
+//! - Stores at the same entry have the same history, and stores at the same revision have the same
+//!   content.
+//! - Leaders revoke expired leases, and never revoke one early.
+//! - Each command has the same outcome as in a small model, given the permissions at its log
+//!   position.
+//! - Watchers receive the model's events.
 #![allow(missing_docs)]
 
 mod commands;
@@ -37,21 +43,21 @@ use crate::watchers::Watchers;
 
 const PATH: &str = "machine/store";
 const HALF_MADE: &str = "machine/store.new";
-/// The number of commits per flush. The store's thread would flush every two seconds, and about as many commits fall
-/// into that time.
+/// The number of commits per flush, which approximates the store's real two-second flush interval.
 const COMMITS_PER_FLUSH: u64 = 30;
-/// The usual number of seeds.
+/// The default number of seeds.
 const SEEDS: u64 = 5;
-/// The situations that the seeds must reach together.
+/// The situations that must be reached by at least one seed.
 const SITUATIONS: [&str; 6] = [
     "a permission allowed a command",
     "a command was denied",
-    "a caller's rights were old or none",
-    "a watcher heard an event",
-    "a watcher heard an event of a snapshot",
+    "a caller was missing or had an outdated auth revision",
+    "a watcher received an event",
+    "a watcher received an event from a snapshot",
     "a watcher's next events were compacted",
 ];
-/// The clock of a new leader may be behind, by as much as a message was late.
+/// The minimum lifetime of a lease, which allows for a new leader's clock lagging by a message
+/// delay.
 const TTL_LEAST: Duration = Duration::from_secs(1);
 
 /// The simulated file of the store, as a backend for redb.
@@ -93,15 +99,15 @@ fn store_in(disk: &SimDisk, path: &'static str, file: Arc<dyn DiskFile>) -> io::
     Store::on(Path::new(path), File { path, disk, file }).map_err(io::Error::other)
 }
 
-/// The store, flushed now and then as its thread would do.
+/// The store, flushed periodically as its background thread would do.
 struct Simulated {
     store: Store,
     known: Known,
     watchers: Watchers,
     commits: u64,
-    /// Whether the next commit is that of a snapshot.
+    /// Whether the next commit follows a snapshot restore.
     is_restored: bool,
-    /// When leases were granted, as far as that was seen.
+    /// The grant times of the leases that this replica has seen granted.
     granted: BTreeMap<i64, u64>,
 }
 
@@ -122,7 +128,7 @@ impl Simulated {
             }
         };
         known.compare(&store);
-        // Clients know this state now, and none of an earlier run of the seed.
+        // Make clients use this state instead of one from an earlier run of the seed.
         known.model(&store);
         Ok(Self {
             watchers: Watchers::new(store.reader(), known.clone())?,
@@ -134,7 +140,7 @@ impl Simulated {
         })
     }
 
-    /// Applies a command to the store and to its model. It must end alike in both.
+    /// Applies a command to the store and the model, and checks that the outcomes match.
     fn apply_to_both(&mut self, context: &Context, command: Command) -> Result<Applied, Refusal> {
         let (mut model, digest) = (Model::clone(&self.known.model(&self.store)), self.digest());
         let (position, time) = (
@@ -146,9 +152,9 @@ impl Simulated {
             .execute(position, time, &command.encode_to_vec().into());
         let (caller, kind) = (
             command.caller.unwrap_or_default(),
-            command.kind.expect("it has one"),
+            command.kind.expect("command should have a kind"),
         );
-        // The model knows neither compactions nor the times of leases.
+        // The model covers neither compactions nor lease timing.
         let is_beyond_model = match kind {
             Kind::Compact(_) => true,
             Kind::ExpireLease(_) => self.digest() == digest,
@@ -172,7 +178,7 @@ impl Simulated {
                 self.known.count("a permission allowed a command", 1)
             }
             Outcome::Denied => self.known.count("a command was denied", 1),
-            Outcome::Unknown => self.known.count("a caller's rights were old or none", 1),
+            Outcome::Unknown => self.known.count("a caller was missing or had an outdated auth revision", 1),
             Outcome::Done | Outcome::Failed => {}
         }
         self.known.note(&self.store, model);
@@ -190,7 +196,7 @@ impl RawStateMachine for Simulated {
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<Self::Response> {
         let time = to_unix_nanos(context.time);
-        let command = Command::decode(command).expect("it was encoded");
+        let command = Command::decode(command).expect("command should decode");
         let applied = match self.apply_to_both(context, command.clone()) {
             Ok(applied) => applied,
             rejected => return Ok(rejected),
@@ -198,7 +204,7 @@ impl RawStateMachine for Simulated {
         match command.kind {
             Some(Kind::LeaseGrant(granted)) => drop(self.granted.insert(granted.id, time)),
             Some(Kind::LeaseRevoke(revoked)) => drop(self.granted.remove(&revoked.id)),
-            // Otherwise it was about an earlier lease with this id.
+            // If the lease still exists, the command referred to an earlier lease with the same ID.
             Some(Kind::ExpireLease(ended))
                 if self.store.reader().lease(ended.id, false).is_none() =>
             {
@@ -206,7 +212,7 @@ impl RawStateMachine for Simulated {
                 let lived = lived.map(|granted| Duration::from_nanos(time.saturating_sub(granted)));
                 assert!(
                     lived.is_none_or(|lived| lived >= TTL_LEAST),
-                    "a lease ended after {lived:?}"
+                    "a lease expired after only {lived:?}"
                 );
             }
             _ => {}
@@ -246,7 +252,7 @@ impl DurableStateMachine for Simulated {
     }
 }
 
-/// The duties of a leader about leases.
+/// The leader's lease expiry tasks.
 struct Leases {
     reader: Reader,
     lessor: Option<Lessor>,
@@ -266,13 +272,13 @@ impl Duties for Leases {
         encoded.collect()
     }
     fn ended(&mut self, number: u64, outcome: Result<(), ProposeError>) {
-        let lessor = self.lessor.as_ref().expect("it has led");
-        // The lease is due again if its end was refused.
+        let lessor = self.lessor.as_ref().expect("replica should have been leader");
+        // If the revocation was rejected, the lease becomes due again.
         drop(lessor.ended(number as i64, outcome));
     }
     fn left(&self) -> Option<String> {
         let left = self.reader.leases();
-        (!left.is_empty()).then(|| format!("the leases {left:?} never end"))
+        (!left.is_empty()).then(|| format!("the leases {left:?} never expired"))
     }
 }
 
@@ -305,7 +311,7 @@ fn stores_on_disks_that_lie_lose_nothing_and_agree() {
     }
     println!("{all:?}");
     assert!(all.applied > 100 * all.seeds, "{all:?}");
-    // Fewer seeds are run only to repeat a failure.
+    // Skip this check with fewer seeds, which are only used to reproduce a failure.
     for situation in SITUATIONS.into_iter().filter(|_| all.seeds >= SEEDS) {
         let count = all.reached.get(situation);
         assert!(

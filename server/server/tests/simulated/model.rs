@@ -1,5 +1,5 @@
-//! What the store should be after some commands: its keys, all events, and who may do what. It shares no code with the store. Each key
-//! is one letter.
+//! A reference model of the store's keys, events and permissions, which shares no code with the
+//! store. Each key is a single letter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,20 +11,20 @@ use little_raft_api::mvccpb::{Event, KeyValue};
 use little_raft_server::command::Caller;
 use little_raft_server::command::command::Kind;
 
-/// How a command ends.
+/// The outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Done,
-    /// The caller is nobody, or was looked at before the last change of rights.
+    /// The caller is unauthenticated, or was authenticated before the last permission change.
     Unknown,
     Denied,
-    /// The caller has the right, but the command can't be done.
+    /// The caller has permission, but the command is invalid.
     Failed,
 }
 
 #[derive(Clone, Default)]
 pub struct Model {
-    /// How many revisions have followed the first.
+    /// The number of revisions after the first.
     raised: i64,
     keys: BTreeMap<u8, KeyValue>,
     leases: BTreeSet<i64>,
@@ -38,7 +38,7 @@ pub struct Rights {
     pub revision: u64,
     /// The roles of each user.
     users: BTreeMap<String, BTreeSet<String>>,
-    /// The permissions of each role, by the first key and the end of their range.
+    /// The permissions of each role, keyed by range.
     roles: BTreeMap<String, BTreeMap<(u8, u8), Type>>,
 }
 
@@ -64,11 +64,11 @@ impl Model {
         let may_end = |lease| self.keys_of(lease).into_iter().all(may_write);
         let is_allowed = match command {
             Kind::Put(put) => may_swap(put.key[0]) && may_end(put.lease),
-            // An empty range needs the right to its first key.
-            Kind::DeleteRange(it) => {
-                may_swap(it.key[0]) && (it.key[0]..it.range_end[0]).all(may_swap)
+            // An empty range requires permission on its first key.
+            Kind::DeleteRange(request) => {
+                may_swap(request.key[0]) && (request.key[0]..request.range_end[0]).all(may_swap)
             }
-            Kind::LeaseRevoke(it) => rights.users.contains_key(user) && may_end(it.id),
+            Kind::LeaseRevoke(request) => rights.users.contains_key(user) && may_end(request.id),
             Kind::Compact(_) | Kind::RaiseRevision(_) => return None,
             Kind::LeaseGrant(_) | Kind::ExpireLease(_) => return None,
             _ => rights.is_root(user),
@@ -82,17 +82,17 @@ impl Model {
         }
     }
 
-    /// Returns `None` if the command can't be done.
+    /// Executes a command, or returns `None` if it is invalid.
     fn execute(&mut self, command: Kind) -> Option<()> {
         match command {
             Kind::Put(put) => self.put(put)?,
-            Kind::DeleteRange(it) => self.delete(self.keys_in(it.key[0]..it.range_end[0])),
-            Kind::LeaseGrant(it) => self.leases.insert(it.id).then_some(())?,
-            Kind::LeaseRevoke(it) => self.end_lease(it.id)?,
-            Kind::ExpireLease(it) => self.end_lease(it.id)?,
-            Kind::RaiseRevision(it) => {
-                self.raised += it.by as i64;
-                // This ends all tokens.
+            Kind::DeleteRange(request) => self.delete(self.keys_in(request.key[0]..request.range_end[0])),
+            Kind::LeaseGrant(request) => self.leases.insert(request.id).then_some(())?,
+            Kind::LeaseRevoke(request) => self.end_lease(request.id)?,
+            Kind::ExpireLease(request) => self.end_lease(request.id)?,
+            Kind::RaiseRevision(request) => {
+                self.raised += request.by as i64;
+                // This invalidates all tokens.
                 self.rights.revision += 1_000_000 * u64::from(!self.rights.users.is_empty());
             }
             other => self.rights.manage(other)?,
@@ -173,7 +173,8 @@ impl Rights {
         self.is_root(user) || permissions.any(allows)
     }
 
-    /// Returns `None` if the command can't be done. No command takes anything from the user root.
+    /// Executes an auth command, or returns `None` if it is invalid. No generated command modifies
+    /// the root user's access.
     fn manage(&mut self, command: Kind) -> Option<()> {
         let mut is_counted = true;
         match command {
@@ -182,32 +183,32 @@ impl Rights {
                 (self.are_enabled, is_counted) = (true, false);
             }
             Kind::DisableAuth(_) => is_counted = std::mem::take(&mut self.are_enabled),
-            Kind::AddUser(it) => add(&mut self.users, it.name)?,
-            Kind::DeleteUser(it) => self.users.remove(&it.name).map(drop)?,
-            Kind::AddRole(it) => add(&mut self.roles, it.name)?,
-            Kind::DeleteRole(it) => {
-                self.roles.remove(&it.role)?;
+            Kind::AddUser(request) => add(&mut self.users, request.name)?,
+            Kind::DeleteUser(request) => self.users.remove(&request.name).map(drop)?,
+            Kind::AddRole(request) => add(&mut self.roles, request.name)?,
+            Kind::DeleteRole(request) => {
+                self.roles.remove(&request.role)?;
                 for roles in self.users.values_mut() {
-                    roles.remove(&it.role);
+                    roles.remove(&request.role);
                 }
             }
-            Kind::GrantRole(it) => {
-                (it.role == "root" || self.roles.contains_key(&it.role)).then_some(())?;
-                is_counted = self.users.get_mut(&it.user)?.insert(it.role);
+            Kind::GrantRole(request) => {
+                (request.role == "root" || self.roles.contains_key(&request.role)).then_some(())?;
+                is_counted = self.users.get_mut(&request.user)?.insert(request.role);
             }
-            Kind::RevokeRole(it) => self.users.get_mut(&it.name)?.take(&it.role).map(drop)?,
-            Kind::GrantPermission(it) => {
-                let granted = it.perm?;
+            Kind::RevokeRole(request) => self.users.get_mut(&request.name)?.take(&request.role).map(drop)?,
+            Kind::GrantPermission(request) => {
+                let granted = request.perm?;
                 let range = (granted.key[0], granted.range_end[0]);
                 self.roles
-                    .get_mut(&it.name)?
+                    .get_mut(&request.name)?
                     .insert(range, granted.perm_type());
             }
-            Kind::RevokePermission(it) => {
-                let range = (it.key[0], it.range_end[0]);
-                self.roles.get_mut(&it.role)?.remove(&range)?;
+            Kind::RevokePermission(request) => {
+                let range = (request.key[0], request.range_end[0]);
+                self.roles.get_mut(&request.role)?.remove(&range)?;
             }
-            other => unreachable!("the model doesn't know {other:?}"),
+            other => unreachable!("the model does not support {other:?}"),
         }
         self.revision += u64::from(is_counted);
         Some(())

@@ -1,7 +1,9 @@
-//! Clients that watch one replica's store through the server's hub. Each must hear the events of the model: all, once, and in order.
+//! Clients that watch one replica's store through the server's hub. Each must receive the model's
+//! events exactly once and in order.
 //!
-//! A client that comes from another member, or returns after a restart, brings only the revision that it wants next. So watchers come
-//! at each start and now and then, with revisions behind the store's and ahead of it.
+//! A client that switches members or reconnects after a restart supplies only its next revision.
+//! New watchers are therefore created at each start and periodically, with revisions both before
+//! and after the store's.
 
 use std::io;
 use std::sync::Arc;
@@ -16,11 +18,13 @@ use tokio::time::timeout;
 use crate::known::Known;
 use crate::model::Model;
 
-/// The first key and the end of each watcher's range, and after how many commits it reads. Slow ones read from the file.
+/// Each watcher's key range and the number of commits between its reads. Slow watchers read from
+/// the file.
 const WATCHERS: [(u8, u8, u64); 3] = [(b'a', b'z', 1), (b'c', b'e', 5), (b'a', b'p', 23)];
-/// After this many commits a watcher leaves, and another one comes.
+/// The number of commits after which a watcher is replaced.
 const STAY: u64 = 71;
-/// The runtime's clock is paused. So this time passes at once, but only if all tasks wait for each other.
+/// The runtime's clock is paused, so this timeout expires immediately, but only if all tasks are
+/// blocked.
 const FOR_EVER: Duration = Duration::from_secs(3600);
 
 pub struct Watchers {
@@ -34,7 +38,7 @@ pub struct Watchers {
 struct Watcher {
     follow: Follow,
     wanted: Wanted,
-    /// The first revision that it has not heard of.
+    /// The first revision that it has not received.
     next: i64,
 }
 
@@ -54,7 +58,7 @@ impl Watchers {
         Ok(watchers)
     }
 
-    /// Returns a watcher that has listened to another member or an earlier start.
+    /// Returns a watcher that resumes from another member or from before a restart.
     fn newcomer(&self, number: usize) -> Watcher {
         let (first, end, _) = WATCHERS[number];
         let wanted = Wanted {
@@ -67,18 +71,18 @@ impl Watchers {
         Watcher::new(&self.hub, wanted, (revision + 1 - behind).max(1))
     }
 
-    /// Lets those read whose turn it is after this number of commits.
+    /// Runs the watchers that are due after `commits` commits.
     ///
     /// # Errors
-    /// If the store has failed.
+    /// Returns an error if the store has failed.
     pub fn listen(&mut self, commits: u64, model: &Model, is_restored: bool) -> io::Result<()> {
         for (number, (_, _, every)) in WATCHERS.into_iter().enumerate() {
             if commits.is_multiple_of(every) {
                 let heard = self.catch_up(number, model)?;
-                self.known.count("a watcher heard an event", heard);
+                self.known.count("a watcher received an event", heard);
                 let by_snapshot = heard * u64::from(is_restored);
                 self.known
-                    .count("a watcher heard an event of a snapshot", by_snapshot);
+                    .count("a watcher received an event from a snapshot", by_snapshot);
             }
         }
         if commits.is_multiple_of(STAY) {
@@ -88,7 +92,7 @@ impl Watchers {
         Ok(())
     }
 
-    /// Returns how many events the watcher has heard.
+    /// Reads until the watcher has caught up, and returns the number of events.
     fn catch_up(&mut self, number: usize, model: &Model) -> io::Result<u64> {
         let (compacted, mut count) = (self.reader.compacted(), 0);
         loop {
@@ -102,7 +106,7 @@ impl Watchers {
             let Some(heard) = heard else {
                 assert!(
                     next < compacted,
-                    "a watcher is told that {next} is compacted"
+                    "revision {next} was wrongly reported as compacted"
                 );
                 self.known
                     .count("a watcher's next events were compacted", 1);
@@ -111,17 +115,19 @@ impl Watchers {
             };
             let last = heard.last().map_or(next, revision);
             let due: Vec<Event> = due.into_iter().filter(|event| revision(event) <= last).collect();
-            assert_eq!(heard, due, "a watcher hears other events from {next} on");
+            assert_eq!(heard, due, "a watcher received unexpected events from revision {next}");
             watcher.next = last + 1;
             count += heard.len() as u64;
         }
     }
 
-    /// Runs the hub and one watcher until that one has an answer. `None` says that its next events are compacted.
+    /// Runs the hub and one watcher until the watcher gets a response. Returns `None` if its next
+    /// events are compacted.
     fn next_answer(&mut self, number: usize) -> io::Result<Option<Vec<Event>>> {
         let (hub, watcher) = (&self.hub, &mut self.all[number]);
         let next = watcher.next;
-        // The hub is idle first: only one thread at a time may use the simulated disk, or a seed would give several runs.
+        // Let the hub go idle first, because concurrent access to the simulated disk would make the
+        // run nondeterministic.
         let answer = async {
             hub.reach(hub.revisions().0).await;
             watcher.follow.next().await
@@ -136,9 +142,9 @@ impl Watchers {
         if let Some(failure) = self.reader.failure() {
             return Err(failure.into());
         }
-        let answer = answer.expect("the hub runs as long as the store works");
-        let answer = answer.unwrap_or_else(|_| panic!("a watcher hears nothing from {next} on"));
-        Ok(answer.expect("the store works"))
+        let answer = answer.expect("hub should run while the store works");
+        let answer = answer.unwrap_or_else(|_| panic!("a watcher is stuck at revision {next}"));
+        Ok(answer.expect("store should not fail"))
     }
 }
 
@@ -151,7 +157,8 @@ impl Watcher {
         }
     }
 
-    /// Returns the events that it has yet to hear. They don't say what a key was at a compacted revision.
+    /// Returns the events that the watcher has yet to receive, omitting previous values from
+    /// compacted revisions.
     fn due(&self, model: &Model, compacted: i64) -> Vec<Event> {
         let keys = &self.wanted.key..&self.wanted.range_end;
         let is_wanted = |event: &&Event| event.kv.as_ref().is_some_and(|kv| keys.contains(&&kv.key));

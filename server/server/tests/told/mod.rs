@@ -1,6 +1,6 @@
-//! Stories that are told to a real etcd and to our server. All answers must be equal.
+//! Runs a scenario against a real etcd and our server, and checks that all responses are equal.
 
-#![allow(dead_code)] // each test uses its part
+#![allow(dead_code)] // not every test binary uses every helper
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -12,14 +12,14 @@ use crate::bound::block_on;
 use crate::common::Server;
 use crate::common::skipped::skipped;
 
-/// Flags for tests that log in often.
+/// Flags for tests that authenticate often.
 pub const CHEAP_PASSWORDS: [&str; 1] = ["--bcrypt-cost=4"];
 
-/// The answers so far, without what differs between two servers.
+/// The responses so far, without the fields that differ between servers.
 #[derive(Default)]
 pub struct Told {
     pub answers: Vec<String>,
-    /// etcd's locks and elections know no code for an error, only its text.
+    /// Whether to ignore status codes, which etcd's lock and election services do not set.
     pub without_codes: bool,
 }
 
@@ -27,12 +27,12 @@ impl Told {
     pub fn tell<T: Debug>(&mut self, what: &str, answer: Result<Response<T>, Status>) {
         let answer = match answer {
             Ok(answer) => format!("{:?}", answer.into_inner()),
-            Err(status) if self.without_codes => format!("refused: {}", status.message()),
+            Err(status) if self.without_codes => format!("rejected: {}", status.message()),
             Err(status) => format!("{:?}: {}", status.code(), status.message()),
         };
         let ids = ["cluster_id: ", "member_id: ", "raft_term: "];
         let answer = ids.into_iter().fold(answer, |text, id| blank(&text, id));
-        // etcd 3.7 leaves out the leases of keys whose values aren't wanted.
+        // etcd 3.7 omits the lease when values are not requested.
         let answer = blank(&answer, "value: b\"\", lease: ");
         self.answers.push(format!("{what}: {answer}"));
     }
@@ -46,10 +46,10 @@ fn blank(text: &str, name: &str) -> String {
     rest.fold(first, |text, part| text + name + part)
 }
 
-/// Tells a story to both servers, and compares the answers.
+/// Runs a scenario against both servers and compares the responses.
 pub fn compare<F: Future<Output = Vec<String>>>(story: impl Fn(Channel) -> F) {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
-        return skipped("LITTLE_RAFT_ETCD names no etcd; .ci/install-etcd prints one");
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let (etcd, ours) = (
         Server::etcd(Path::new(&etcd)),

@@ -1,6 +1,6 @@
-//! A client's stream of watches, shared by the tests in this folder.
+//! A test client for watch streams.
 
-#![allow(dead_code)] // each test uses its part
+#![allow(dead_code)] // not every test binary uses every helper
 
 use std::time::Duration;
 
@@ -23,16 +23,16 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// Opens a stream that hears first that a watch is refused.
+    /// Opens a stream by sending a watch that is rejected, and consumes the rejection.
     pub async fn open(channel: Channel) -> Self {
         let refused = RequestUnion::CreateRequest(watch("a", "", -1));
         let opened = Self::open_with(channel, refused, false).await;
-        let mut watches = opened.expect("it is opened");
+        let mut watches = opened.expect("stream should open");
         watches.next().await;
         watches
     }
 
-    /// Opens a stream with its first request: without one, etcd doesn't answer the call.
+    /// Opens a stream with its first request, without which etcd does not respond.
     pub async fn open_with(
         channel: Channel,
         first: RequestUnion,
@@ -42,17 +42,17 @@ impl Watches {
         Self::open_as(channel, first, metadata).await
     }
 
-    /// Does the same with this name and value in the call's metadata.
+    /// Opens a stream with an optional metadata entry.
     pub async fn open_as(
         channel: Channel,
         first: RequestUnion,
         metadata: Option<(&'static str, &str)>,
     ) -> Result<Self, Status> {
         let (requests, receiver) = channel_of_requests();
-        requests.send(request(first)).await.expect("there is room");
+        requests.send(request(first)).await.expect("request should be queued");
         let mut call = Request::new(receiver);
         if let Some((name, value)) = metadata {
-            let value = value.parse().expect("it is text");
+            let value = value.parse().expect("value should be valid metadata");
             call.metadata_mut().insert(name, value);
         }
         let answers = WatchClient::new(channel).watch(call).await?.into_inner();
@@ -61,7 +61,7 @@ impl Watches {
 
     pub async fn ask(&self, union: RequestUnion) {
         let sent = self.requests.send(request(union)).await;
-        sent.expect("it is open");
+        sent.expect("stream should be open");
     }
 
     pub async fn ask_for_progress(&self) {
@@ -69,21 +69,21 @@ impl Watches {
         self.ask(progress).await;
     }
 
-    /// Begins a watch, and returns the first answer.
+    /// Creates a watch and returns the first response.
     pub async fn watch(&mut self, watch: WatchCreateRequest) -> WatchResponse {
         self.ask(RequestUnion::CreateRequest(watch)).await;
         self.next().await
     }
 
-    /// Waits for the next answer, or for the end.
+    /// Waits for the next response or the end of the stream.
     pub async fn next_or_end(&mut self) -> Result<Option<WatchResponse>, Status> {
         let answer = timeout(TIMEOUT, self.answers.message()).await;
-        answer.expect("an answer comes in time")
+        answer.expect("response should arrive in time")
     }
 
     pub async fn next(&mut self) -> WatchResponse {
         let answer = self.next_or_end().await;
-        answer.expect("the stream goes on").expect("it is open")
+        answer.expect("stream should continue").expect("stream should be open")
     }
 }
 

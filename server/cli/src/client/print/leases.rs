@@ -1,4 +1,4 @@
-//! Prints answers about leases.
+//! Output of the lease commands.
 
 use std::io::Write;
 
@@ -35,7 +35,7 @@ impl Printer {
         }
         self.text_or_json(&text, || {
             let described = json::answer("LeaseTimeToLiveResponse", answer);
-            // Go writes a list that was never made as null.
+            // Go encodes a nil slice as null.
             let keys = described.get("keys");
             let fields = json!({"id": id, "ttl": ttl, "granted-ttl": granted, "keys": keys});
             beside(&answer.header, fields)
@@ -58,7 +58,7 @@ impl Printer {
         })
     }
 
-    /// Prints that a lease can't be kept alive any more. etcdctl has no JSON for that.
+    /// Reports that a lease has expired or was revoked. Like etcdctl, prints nothing in JSON mode.
     pub fn lease_ended(&mut self, id: i64) -> Result<(), ClientError> {
         match self.format {
             OutputFormat::Simple => Ok(writeln!(self.out, "lease {id:016x} expired or revoked.")?),
@@ -67,7 +67,7 @@ impl Printer {
     }
 }
 
-/// Returns the fields of a header, and beside them those of the answer. Go's client has such types for leases.
+/// Merges the header's fields and `fields` into one object, to match the Go client's lease types.
 fn beside(header: &Option<ResponseHeader>, fields: Value) -> Value {
     let mut all = json::header(header);
     if let (Value::Object(all), Value::Object(fields)) = (&mut all, fields) {

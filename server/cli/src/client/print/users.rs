@@ -1,4 +1,4 @@
-//! Prints answers about users and roles.
+//! Output of the user and role commands.
 
 use std::io::{self, Write};
 
@@ -74,7 +74,7 @@ impl Printer {
     }
 }
 
-/// Returns a key, or a range of keys as an interval.
+/// Formats a single key as is, and a key range as an interval.
 pub fn span(key: &[u8], range_end: &[u8]) -> Vec<u8> {
     match range_end {
         b"" => key.into(),

@@ -1,4 +1,4 @@
-//! The key that the page's user writes, reads and watches.
+//! Handlers for writing, reading and watching a key from the dashboard.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,22 +21,22 @@ use crate::demo::client::{Client, Outcome};
 use crate::demo::controls::Done;
 use crate::demo::watch::Stage;
 
-/// Time that a read or write may take.
+/// The timeout for a read or write.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Time between two looks at who can be asked.
+/// The interval between checks for reachable replicas.
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// The value of a key.
 #[derive(Serialize)]
 pub struct Value {
-    /// There is none if the key doesn't exist.
+    /// `None` if the key does not exist.
     value: Option<String>,
     revision: i64,
-    /// Nothing needs to be said.
+    /// Always empty, because there is no message to display.
     text: Text,
 }
 
-/// Writes a key, once.
+/// Writes a key at most once.
 pub async fn put(stage: &Stage, key: &str, value: &str) -> Done {
     for which in stage.reachable() {
         match stage.clients[which].put(key, value, PATIENCE).await {
@@ -48,26 +48,26 @@ pub async fn put(stage: &Stage, key: &str, value: &str) -> Done {
             }
             Outcome::Unknown { .. } => {
                 return Err(Text {
-                    en: "There was no answer in time: it may or may not have been written.".into(),
+                    en: "The request timed out. The write may or may not have been applied.".into(),
                     zh: "没有及时收到应答：可能写入了，也可能没有。".into(),
                 });
             }
-            // Nothing was done, so another may be asked.
+            // The write was not applied, so it is safe to try another replica.
             Outcome::Refused | Outcome::Unsent => {}
         }
     }
     Err(no_leader())
 }
 
-/// Returns the text for what needs a leader.
+/// Returns the error message for a request that needs a leader.
 pub fn no_leader() -> Text {
     Text {
-        en: "No replica can do it now: there is no leader.".into(),
+        en: "The request cannot be served because there is no leader.".into(),
         zh: "现在没有副本能做到：没有领导者。".into(),
     }
 }
 
-/// Reads a key, if a replica can.
+/// Reads a key, or returns `None` if no replica can serve the read.
 pub async fn get(stage: &Stage, key: &str) -> Option<Value> {
     for which in stage.reachable() {
         if let Ok(found) = stage.clients[which].get(key, PATIENCE).await {
@@ -98,7 +98,7 @@ pub struct Watched {
     key: String,
 }
 
-/// Sends the value of a key, and then each change, whoever dies.
+/// Streams the current value of a key and then every change, failing over between replicas.
 pub async fn watch(Given(stage): Given<Arc<Stage>>, Query(watched): Query<Watched>) -> Response {
     let (tell, told) = channel(16);
     tokio::spawn(async move {
@@ -118,7 +118,7 @@ async fn watch_for_ever(stage: &Stage, key: &str, tell: &Sender<Value>) {
     loop {
         for which in stage.reachable() {
             tokio::select! {
-                // A replica that was lost is left for the next one.
+                // If the watch fails, move on to the next replica.
                 _ = watch_at(&stage.clients[which], key, &mut last, tell) => {}
                 () = until_unreachable(stage, which) => {}
             }
@@ -127,14 +127,15 @@ async fn watch_for_ever(stage: &Stage, key: &str, tell: &Sender<Value>) {
     }
 }
 
-/// Waits until a replica is paused, killed or cut off. Its connections may stay.
+/// Waits until a replica is paused, killed or partitioned, which does not always close its
+/// connections.
 async fn until_unreachable(stage: &Stage, which: usize) {
     while stage.reachable().contains(&which) {
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// Watches at one replica. `last` is the revision that was told last.
+/// Watches `key` on one replica. `last` is the revision most recently sent.
 async fn watch_at(
     client: &Client,
     key: &str,
@@ -148,11 +149,12 @@ async fn watch_at(
     let request = WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(create)),
     };
-    // The stream of requests stays open for as long as the answers are read.
+    // Keep the request stream open while reading responses.
     let requests = stream::iter([request]).chain(stream::pending());
     let answers = WatchClient::new(client.channel()).watch(requests).await?;
     let mut answers = answers.into_inner();
-    // Changes are told from the first answer on. So a read after it misses none.
+    // The watch is active once the first response arrives, so reading the key afterwards misses no
+    // change.
     let begun = answers.message().await?.and_then(|response| response.header);
     let begun = begun.map_or(0, |header| header.revision);
     let found = client.get(key, PATIENCE).await?;
@@ -168,7 +170,7 @@ async fn watch_at(
             return Ok(());
         };
         let changes = answer.events.into_iter().filter_map(|event| event.kv);
-        // A deletion has no creation.
+        // Delete events have a `create_revision` of 0.
         let changed = |found: KeyValue| match found.create_revision {
             0 => gone(found.mod_revision),
             _ => value(found),

@@ -1,4 +1,4 @@
-//! The demo's page: it shows the group, and does what its user asks for.
+//! The demo's dashboard, which displays the cluster and performs the user's actions.
 
 mod key;
 
@@ -26,14 +26,14 @@ use super::watch::{Stage, lock};
 use crate::client::Connection;
 use crate::page::{Followed, follow};
 
-/// The page, which is served until this is dropped.
+/// The dashboard server, which stops on drop.
 pub struct Page {
-    /// The URL for a browser.
+    /// The URL of the dashboard.
     pub url: String,
     _serving: JoinSet<()>,
 }
 
-/// A request of the page.
+/// A request from the dashboard.
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 enum Wish {
@@ -50,10 +50,10 @@ enum Wish {
 }
 
 impl Page {
-    /// Begins to serve the page to this machine's browsers.
+    /// Starts serving the dashboard on the loopback interface.
     pub async fn serve(stage: &Arc<Stage>) -> Result<Self, DemoError> {
         let refused = |source| DemoError::System {
-            action: "listen for browsers",
+            action: "bind the dashboard's port",
             source,
         };
         let port = TcpListener::bind(("127.0.0.1", 0)).await.map_err(refused)?;
@@ -61,7 +61,7 @@ impl Page {
         let group = followed(stage);
         let router = router(stage, group, address);
         let mut serving = JoinSet::new();
-        // It ends only with this task.
+        // Runs until the task is aborted.
         serving.spawn(async move { drop(axum::serve(port, router).await) });
         Ok(Self {
             url: format!("http://{address}"),
@@ -85,7 +85,7 @@ fn endpoints(stage: &Stage) -> Vec<String> {
         .collect()
 }
 
-/// Adds what only the parent of the processes knows.
+/// Adds the process states and user actions to `frame`, since the replicas cannot report them.
 fn show_processes(stage: &Stage, frame: &mut Frame) {
     frame.events.append(&mut lock(&stage.deeds));
     let mut replicas = stage.replicas();
@@ -101,7 +101,7 @@ fn show_processes(stage: &Stage, frame: &mut Frame) {
             (State::Running, condition) => condition,
         };
     }
-    // A member that was removed has ended.
+    // Hide removed members whose process has exited.
     frame
         .replicas
         .retain(|replica| replica.part != Part::None || replica.condition != Condition::Down);
@@ -131,7 +131,7 @@ fn router(stage: &Arc<Stage>, group: Arc<Followed>, address: SocketAddr) -> Rout
 async fn act(Given(stage): Given<Arc<Stage>>, Json(wish): Json<Wish>) -> Response {
     if !stage.is_free.load(Ordering::Relaxed) {
         return answer(Err(Text {
-            en: "The tour still runs. After it, it's your turn; with --no-tour, at once.".into(),
+            en: "The tour is still running. Wait for it to finish, or skip it with --no-tour.".into(),
             zh: "演示还在进行，结束后就轮到您；加上 --no-tour 则立即开始。".into(),
         }));
     }

@@ -1,4 +1,4 @@
-//! Messages as JSON, and in the form of gRPC.
+//! Converts messages between JSON and protobuf.
 
 use std::sync::Arc;
 
@@ -14,29 +14,29 @@ use crate::api::Api;
 use crate::status::message_too_large;
 use crate::work::Origin;
 
-/// A longer text is read on a thread of its own.
+/// Larger JSON documents are parsed on a blocking thread.
 const SMALL_BYTES_MAX: usize = 32 << 10;
 
-/// Returns a message as JSON, with the names of the `.proto` file.
+/// Serializes a message as JSON, using the field names from the `.proto` file.
 pub fn to_json(message: &DynamicMessage) -> Vec<u8> {
     let mut text = serde_json::Serializer::new(Vec::new());
     let options = SerializeOptions::new().use_proto_field_name(true);
     let written = message.serialize_with_options(&mut text, &options);
-    written.expect("etcd's messages have only fields that JSON can hold");
+    written.expect("etcd messages should be representable as JSON");
     text.into_inner()
 }
 
-/// The JSON objects in the body of a request, one after the other. Each frame of the body is one object.
+/// The sequence of JSON objects in a request body. Each body frame is one object.
 pub struct Messages {
     pub body: BodyDataStream,
     pub kind: MessageDescriptor,
     pub origin: Origin,
-    /// A witness has none. Its port takes only small texts.
+    /// `None` on a witness, whose port accepts only small requests.
     pub api: Option<Arc<Api>>,
 }
 
 impl Messages {
-    /// Returns the next message, encoded as for gRPC, and `None` at the end.
+    /// Returns the next message encoded as protobuf, or `None` at the end of the body.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let text = self.body.next().await.transpose();
         let text = text.map_err(|error| Status::from_error(error.into_inner()))?;
@@ -58,14 +58,14 @@ impl Messages {
 
 fn from_json(kind: MessageDescriptor, text: &[u8]) -> Result<Bytes, Status> {
     let mut text = serde_json::Deserializer::from_slice(text);
-    // etcd passes over fields that it doesn't know, too.
+    // etcd also ignores unknown fields.
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     let message = DynamicMessage::deserialize_with_options(kind, &mut text, &options);
     let message = message.map_err(|error| Status::invalid_argument(error.to_string()))?;
     Ok(message.encode_to_vec().into())
 }
 
-/// Sends encoded messages, and decodes messages of one kind.
+/// A codec that passes encoded requests through and decodes responses of one type.
 #[derive(Clone)]
 pub struct Codec(pub MessageDescriptor);
 

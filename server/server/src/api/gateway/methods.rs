@@ -1,10 +1,10 @@
-//! The paths of the gateway, and the methods behind them.
+//! Maps gateway paths to gRPC methods.
 
 use little_raft_api::SCHEMA;
 use prost_reflect::MethodDescriptor;
 use tonic::Status;
 
-/// Each service, with the paths of its methods behind `/v3/`. They are those of etcd's `rpc.proto`.
+/// The paths under `/v3/` for each service's methods, as defined in etcd's `rpc.proto`.
 const METHODS: &[(&str, &[(&str, &str)])] = &[
     (
         "etcdserverpb.KV",
@@ -97,10 +97,11 @@ pub fn all() -> impl Iterator<Item = MethodDescriptor> {
     services.flat_map(|service| service.methods().collect::<Vec<_>>())
 }
 
-/// Returns the method behind `/v3/{path}`, if etcd has one.
+/// Returns the method for `/v3/{path}`, or `None` if etcd has no such path.
 ///
 /// # Errors
-/// If this version doesn't have the method.
+///
+/// Returns an error if this version does not implement the method.
 pub fn find(path: &str) -> Option<Result<MethodDescriptor, Status>> {
     let (service, method) = METHODS.iter().find_map(|(service, methods)| {
         let found = methods.iter().find(|(candidate, _)| *candidate == path);
@@ -108,6 +109,6 @@ pub fn find(path: &str) -> Option<Result<MethodDescriptor, Status>> {
     })?;
     let described = SCHEMA.get_service_by_name(service);
     let found = described.and_then(|descriptor| descriptor.methods().find(|rpc| rpc.name() == *method));
-    let missing = || Status::unimplemented(format!("{service}.{method} is not built yet"));
+    let missing = || Status::unimplemented(format!("{service}.{method} is not implemented"));
     Some(found.ok_or_else(missing))
 }

@@ -1,5 +1,6 @@
-//! The JSON gateway: the API for clients that have only HTTP. It knows no service. Each call goes through the same router
-//! as one over gRPC, and the messages are described by the `.proto` files.
+//! The JSON gateway, which serves the API to HTTP-only clients. It has no service-specific code:
+//! requests go through the same router as gRPC requests, and messages are converted using the
+//! `.proto` descriptors.
 
 mod messages;
 mod methods;
@@ -33,10 +34,10 @@ struct Gateway {
     api: Option<Arc<Api>>,
 }
 
-/// Returns the gateway to `services`. A witness has no `api`.
+/// Returns the gateway's routes for `services`. `api` is `None` on a witness.
 pub fn routes(services: Router, api: Option<Arc<Api>>) -> Router {
     let mut router = Router::new();
-    // The older names are what clients written for etcd 3.2 and 3.3 use.
+    // Clients written for etcd 3.2 and 3.3 use the older prefixes.
     for version in ["v3", "v3beta", "v3alpha"] {
         router = router.route(&format!("/{version}/{{*name}}"), post(answer));
     }
@@ -60,11 +61,11 @@ impl Gateway {
     async fn call(self, method: &MethodDescriptor, request: Request) -> Result<Response, Status> {
         let (head, body) = request.into_parts();
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-        let path = PathAndQuery::try_from(path).expect("names have only letters and dots");
+        let path = PathAndQuery::try_from(path).expect("method name should be a valid path");
         let (metadata, extensions) = (metadata(&head.headers), connection(&head.extensions));
         let origin = Connection::of(&extensions).origin;
         if let Some(api) = &self.api {
-            // The rights come before the text is read.
+            // Authorize the request before parsing its body.
             api.let_pass(&grpc_head(&path, &metadata, &extensions))
                 .await?;
         }
@@ -74,10 +75,10 @@ impl Gateway {
             origin,
             api: self.api,
         };
-        // A call with a text that can't be read is never begun.
+        // Parse the first message up front, so that an invalid request never reaches the service.
         let first = messages.next().await?;
         let has_more = method.is_client_streaming();
-        // Where one request is wanted, an empty text stands for one without fields.
+        // For a unary request, an empty body means a message with default fields.
         let first = first.or_else(|| (!has_more).then(Bytes::new));
         let rest = has_more.then_some(messages);
         let rest = stream::unfold(rest, |rest| async {
@@ -97,13 +98,14 @@ impl Gateway {
         let answer = client.client_streaming(requests, path, codec).await?;
         let (_, message, extensions) = answer.into_parts();
         let mut response = page(StatusCode::OK, to_json(&message));
-        // One of them is the permit for the memory that the answer takes until it is read.
+        // The extensions include the memory permit, which must be held until the response has been
+        // read.
         *response.extensions_mut() = extensions;
         Ok(response)
     }
 }
 
-/// Returns the head that a call has when it reaches the services.
+/// Builds the request head as the gRPC services will see it.
 fn grpc_head(path: &PathAndQuery, metadata: &MetadataMap, extensions: &Extensions) -> Parts {
     let (mut head, ()) = Request::new(()).into_parts();
     head.uri = path.clone().into();
@@ -112,7 +114,8 @@ fn grpc_head(path: &PathAndQuery, metadata: &MetadataMap, extensions: &Extension
     head
 }
 
-/// Returns the metadata of a call: the token that the client has from `/v3/auth/authenticate`, if there is one.
+/// Builds the gRPC metadata, which contains only the token from `/v3/auth/authenticate`, if
+/// present.
 fn metadata(headers: &HeaderMap) -> MetadataMap {
     let mut metadata = HeaderMap::new();
     if let Some(token) = headers.get(header::AUTHORIZATION) {
@@ -121,7 +124,8 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
     MetadataMap::from_headers(metadata)
 }
 
-/// Returns what a service may know about the connection. As in etcd, a client's certificate names no user here.
+/// Returns the connection information passed to the services. As in etcd, client certificates do
+/// not authenticate users through the gateway.
 fn connection(extensions: &Extensions) -> Extensions {
     let mut known = Extensions::new();
     if let Some(connection) = extensions.get::<Connection>() {
@@ -133,7 +137,7 @@ fn connection(extensions: &Extensions) -> Extensions {
     known
 }
 
-/// Returns one line of a stream.
+/// Formats one line of a streaming response.
 fn line(answer: Result<DynamicMessage, Status>) -> Bytes {
     let (name, value) = match answer {
         Ok(message) => ("result", to_json(&message)),
@@ -154,7 +158,7 @@ fn stream_error(status: &Status) -> Value {
     })
 }
 
-/// Returns the answer to a call that failed.
+/// Builds the response for a failed request.
 fn refusal(status: &Status) -> Response {
     let text = status.message();
     let body = json!({"error": text, "message": text, "code": status.code() as i32});
@@ -166,7 +170,7 @@ fn page(code: StatusCode, body: impl Into<Body>) -> Response {
     (code, headers, body.into()).into_response()
 }
 
-/// Returns the HTTP status that stands for a gRPC one in google.api.http.
+/// Maps a gRPC status code to an HTTP status, following google.api.http.
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,

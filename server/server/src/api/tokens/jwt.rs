@@ -1,4 +1,4 @@
-//! Tokens that are signed with the operator's keys. So other programs can check them, or make them.
+//! JWTs signed with the operator's keys, so that other services can verify or issue them.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -11,55 +11,57 @@ use tonic::Status;
 use super::{Claims, now};
 use crate::config::JwtArgs;
 
-/// The error of keys that can't be used.
+/// An error from loading the JWT keys.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JwtError {
-    /// A file can't be read.
-    #[error("--auth-token: can't read {}: {reason}", path.display())]
+    /// A key file cannot be read.
+    #[error("--auth-token: cannot read {}: {reason}", path.display())]
     File {
         /// The file.
         path: PathBuf,
         /// The reason.
         reason: io::Error,
     },
-    /// A file has no key for this method.
+    /// A file contains no valid key for the signing algorithm.
     #[error(
-        "--auth-token: {} has no key for {method:?} ({reason}); give a PEM file, with a private key as \
-         `openssl pkcs8 -topk8 -nodes` writes it",
+        "--auth-token: {} contains no valid {method:?} key ({reason}); use a PEM file, with \
+         private keys in the format of `openssl pkcs8 -topk8 -nodes`",
         path.display()
     )]
     Key {
         /// The file.
         path: PathBuf,
-        /// The method.
+        /// The signing algorithm.
         method: Algorithm,
         /// The reason.
         reason: jsonwebtoken::errors::Error,
     },
-    /// There is no key.
+    /// No key is configured.
     #[error(
-        "--auth-token has no key; give priv-key=FILE to sign tokens, or only pub-key=FILE to check those of others"
+        "--auth-token has no key; set priv-key=FILE to issue tokens, or only pub-key=FILE to \
+         verify tokens issued elsewhere"
     )]
     NoKey,
-    /// The keys don't belong together.
-    #[error("--auth-token: the key in pub-key is not that of priv-key")]
+    /// The public and private keys do not match.
+    #[error("--auth-token: pub-key does not match priv-key")]
     OtherKeys,
 }
 
-/// Signs tokens, and checks them.
+/// Signs and verifies JWTs.
 pub struct Jwt {
     args: JwtArgs,
-    /// It is missing if only others make tokens.
+    /// `None` if this server only verifies tokens.
     signing: Option<EncodingKey>,
     checking: DecodingKey,
 }
 
 impl Jwt {
-    /// Reads the keys.
+    /// Loads the keys.
     ///
     /// # Errors
-    /// If one can't be used, or they don't belong together.
+    ///
+    /// Returns an error if a key is invalid or the keys do not match.
     pub fn new(args: JwtArgs) -> Result<Self, JwtError> {
         let method = args.sign_method;
         let (sign, check) = readers(method);
@@ -101,7 +103,7 @@ impl Jwt {
     }
 
     pub(super) fn make(&self, claims: Claims) -> Result<String, Status> {
-        // The text is etcd's.
+        // Same message as etcd.
         let only_checks = "auth: token signing attempted with verify-only key";
         let key = self.signing.as_ref();
         let key = key.ok_or_else(|| Status::unknown(only_checks))?;
@@ -112,7 +114,7 @@ impl Jwt {
 
     pub(super) fn claims(&self, token: &str) -> Option<Claims> {
         let mut validation = Validation::new(self.args.sign_method);
-        // As in etcd, a token that somebody else makes may have no end, and may name a reader.
+        // As in etcd, an externally issued token may lack an expiry time and may have any audience.
         validation.required_spec_claims.clear();
         validation.validate_aud = false;
         validation.validate_nbf = true;
@@ -124,7 +126,7 @@ impl Jwt {
 
 type Reader<T> = fn(&[u8]) -> Parsed<T>;
 
-/// Returns the functions that read keys for this method.
+/// Returns the key parsers for a signing algorithm.
 fn readers(method: Algorithm) -> (Reader<EncodingKey>, Reader<DecodingKey>) {
     use Algorithm::{ES256, ES384, EdDSA};
     match method {
@@ -138,7 +140,7 @@ fn readers(method: Algorithm) -> (Reader<EncodingKey>, Reader<DecodingKey>) {
     }
 }
 
-/// Returns whether whoever checks a token can also make one.
+/// Returns whether the algorithm is symmetric, so that any verifier can also issue tokens.
 fn is_by_secret(method: Algorithm) -> bool {
     use Algorithm::{HS256, HS384, HS512};
     [HS256, HS384, HS512].contains(&method)
@@ -160,7 +162,7 @@ fn key<T>(
     }
 }
 
-/// Returns the public key that belongs to a private one. Both are PEM text.
+/// Derives the public key from a private key. Both are PEM-encoded.
 fn public_part(private: &[u8]) -> Parsed<Vec<u8>> {
     let pair = KeyPair::from_pem(&String::from_utf8_lossy(private));
     let pair = pair.map_err(|_| ErrorKind::InvalidKeyFormat)?;
@@ -197,7 +199,7 @@ mod tests {
     fn file(name: &str, text: &str) -> PathBuf {
         let file = format!("little-raft-jwt-{}-{name}", std::process::id());
         let path = std::env::temp_dir().join(file);
-        fs::write(&path, text).expect("it is writable");
+        fs::write(&path, text).expect("temp dir should be writable");
         path
     }
 
@@ -212,7 +214,7 @@ mod tests {
 
     #[test]
     fn who_has_the_public_key_knows_the_tokens_of_who_has_the_private_one() {
-        let [one, other] = [(); 2].map(|()| KeyPair::generate().expect("it is random"));
+        let [one, other] = [(); 2].map(|()| KeyPair::generate().expect("key generation should succeed"));
         let private = file("private", &one.serialize_pem());
         let public = file("public", &one.public_key_pem());
         let others = file("other", &other.public_key_pem());
@@ -220,41 +222,41 @@ mod tests {
             let jwt = Jwt::new(args(Algorithm::ES256, private, public));
             jwt.map(|jwt| Tokens::Jwt(jwt.into()))
         };
-        let signs = tokens(Some(&private), None).expect("it has a key");
-        let checks = tokens(None, Some(&public)).expect("it has a key");
-        let foreign = tokens(None, Some(&others)).expect("it has a key");
-        let token = signs.make(&auth(), "ann").expect("it can sign");
+        let signs = tokens(Some(&private), None).expect("key should be valid");
+        let checks = tokens(None, Some(&public)).expect("key should be valid");
+        let foreign = tokens(None, Some(&others)).expect("key should be valid");
+        let token = signs.make(&auth(), "ann").expect("signing should succeed");
         for knows in [&signs, &checks] {
-            let caller = knows.caller(&auth(), &token).expect("it counts");
+            let caller = knows.caller(&auth(), &token).expect("token should be valid");
             assert_eq!((&caller.user[..], caller.auth_revision), ("ann", 7));
         }
         assert!(foreign.caller(&auth(), &token).is_none());
-        let refused = checks.make(&auth(), "ann").expect_err("it can't sign");
+        let refused = checks.make(&auth(), "ann").expect_err("signing should fail without a private key");
         assert!(refused.message().contains("verify-only"), "{refused}");
-        // Since then, ann has another password.
+        // The user's password has changed since the token was issued.
         let mut later = auth();
         later.users[0].since = 8;
         assert!(signs.caller(&later, &token).is_none());
         for (private, public, text) in [
-            (Some(&private), Some(&others), "is not that of priv-key"),
-            (Some(&public), None, "has no key for ES256"),
-            (None, None, "give priv-key=FILE"),
+            (Some(&private), Some(&others), "does not match priv-key"),
+            (Some(&public), None, "contains no valid ES256 key"),
+            (None, None, "set priv-key=FILE"),
         ] {
-            let error = tokens(private, public).err().expect("it can't be used");
+            let error = tokens(private, public).err().expect("keys should be rejected");
             assert!(error.to_string().contains(text), "{error}");
         }
         for path in [private, public, others] {
-            fs::remove_file(path).expect("it is there");
+            fs::remove_file(path).expect("file should exist");
         }
     }
 
-    /// Tokens of etcd's form, whoever makes them, and how long they count.
+    /// Checks the validity period of etcd-style tokens from an external issuer.
     #[test]
     fn a_token_counts_until_its_end() {
         let secret = file("secret", "secret");
         let jwt = Jwt::new(args(Algorithm::HS256, Some(&secret), None));
-        let jwt = Tokens::Jwt(jwt.expect("it has a key").into());
-        fs::remove_file(secret).expect("it is there");
+        let jwt = Tokens::Jwt(jwt.expect("key should be valid").into());
+        fs::remove_file(secret).expect("file should exist");
         let now = now();
         for (claims, counts) in [
             (
@@ -288,7 +290,7 @@ mod tests {
         ] {
             for (method, counts) in [(Algorithm::HS256, counts), (Algorithm::HS512, false)] {
                 let key = EncodingKey::from_secret(b"secret");
-                let token = encode(&Header::new(method), &claims, &key).expect("it can be signed");
+                let token = encode(&Header::new(method), &claims, &key).expect("signing should succeed");
                 let caller = jwt.caller(&auth(), &token);
                 assert_eq!(caller.is_some(), counts, "{method:?} {claims}");
             }

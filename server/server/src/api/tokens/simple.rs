@@ -1,7 +1,7 @@
-//! Simple tokens. Each member signs its own, with a key that never leaves its data directory.
+//! Simple tokens. Each member signs its own tokens with a key that never leaves its data directory.
 //!
-//! A member publishes the public half of that key through the log. So all members can check its tokens, also after its death, and
-//! nobody can make a token from a backup or from the log.
+//! The member publishes the public key through the log, so every member can verify its tokens even
+//! after it has failed, and tokens cannot be forged from a backup or from the log.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -19,31 +19,34 @@ use rcgen::{KeyPair, PKCS_ED25519};
 use super::{Claims, now};
 use crate::data_dir::{self, DirError};
 
-/// Makes the simple tokens of this member, and checks those of all members.
+/// Issues this member's simple tokens and verifies those of all members.
 pub struct Simple {
     id: ReplicaId,
     key: KeyPair,
-    /// The time for which a token counts after its last use.
+    /// The lifetime of a token after its last use.
     ttl: Duration,
     used: Mutex<HashMap<String, Used>>,
 }
 
-/// A token that was used here. Its signature is checked only once, because that takes longer than a read.
+/// A token that was recently used on this member. Its signature is verified only once, because
+/// verification is slower than a read.
 #[derive(Clone)]
 struct Used {
     claims: Claims,
-    /// The member that has signed it.
+    /// The member that signed the token.
     member: u64,
-    /// The public key that this member had then.
+    /// That member's public key at the time of verification.
     key: Bytes,
     last: Instant,
 }
 
 impl Simple {
-    /// Reads the key of the member `id` in its data directory, or makes one. Each token counts for the time `ttl` after its last use.
+    /// Loads the signing key of member `id` from its data directory, generating one if necessary.
+    /// Tokens expire `ttl` after their last use.
     ///
     /// # Errors
-    /// If the file of the key can't be read or written.
+    ///
+    /// Returns an error if the key file cannot be read or written.
     pub fn open(id: ReplicaId, dir: &Path, ttl: Duration) -> Result<Self, DirError> {
         let key = read_or_make(&data_dir::token_key_file(dir));
         let path = dir.into();
@@ -52,7 +55,7 @@ impl Simple {
         Ok(Self { id, key, ttl, used })
     }
 
-    /// Returns the key that checks the tokens of this member.
+    /// Returns the public key that verifies this member's tokens.
     pub(super) fn public_key(&self) -> Bytes {
         Bytes::copy_from_slice(self.key.public_key_raw())
     }
@@ -67,10 +70,11 @@ impl Simple {
             ..claims
         };
         let key = EncodingKey::from_ed_der(self.key.serialized_der());
-        encode(&header, &claims, &key).expect("the key was checked at the start")
+        encode(&header, &claims, &key).expect("key should have been validated at startup")
     }
 
-    /// Returns the content of a token, unless the token is wrong or too old. `key_of` returns the public key of a member.
+    /// Returns a token's claims, or `None` if it is invalid or expired. `key_of` returns a member's
+    /// public key.
     pub(super) fn claims(
         &self,
         token: &str,
@@ -82,7 +86,7 @@ impl Simple {
         }
     }
 
-    /// Notes the use of a token that was used here not long ago. Returns `None` for any other one.
+    /// Refreshes a recently used token. Returns `None` if the token is not in the cache.
     fn use_again(&self, token: &str) -> Option<Used> {
         let mut all = self.used();
         let used = all.get_mut(token).filter(|used| self.is_recent(used))?;
@@ -90,7 +94,7 @@ impl Simple {
         Some(used.clone())
     }
 
-    /// Checks the signature and the age of a token, and notes its use.
+    /// Verifies a token's signature and age, and caches it.
     fn use_first(&self, token: &str, key_of: impl Fn(u64) -> Option<Bytes>) -> Option<Claims> {
         let member = decode_header(token).ok()?.kid?.parse().ok()?;
         let key = key_of(member)?;
@@ -123,7 +127,8 @@ impl Simple {
     }
 }
 
-/// Returns the key in a file. A missing or damaged key is replaced: users only have to log in again.
+/// Reads the key from a file. A missing or corrupt key is replaced, which only forces users to log
+/// in again.
 fn read_or_make(path: &Path) -> io::Result<KeyPair> {
     let pem = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-/// The number of bursts that are kept. A cluster may delete single keys all the time.
+/// The maximum number of bursts to keep. A cluster may delete single keys continuously.
 const KEPT_MAX: usize = 20;
 /// A burst ends after a pause of this length.
 const PAUSE: Duration = Duration::from_secs(3);
@@ -13,7 +13,7 @@ const LARGE: usize = 100;
 /// A burst with fewer keys is merged with simultaneous small bursts in other directories.
 const SMALL: usize = 10;
 
-/// What deleted the keys.
+/// The cause of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Request,
@@ -91,7 +91,7 @@ pub(super) struct Bursts {
     by_directory: BTreeMap<(Cause, Vec<u8>), Burst>,
     scattered: BTreeMap<Cause, Burst>,
     largest: Vec<Burst>,
-    /// When ended bursts were last removed from `by_directory`.
+    /// The last time that finished bursts were removed from `by_directory`.
     swept: Option<SystemTime>,
 }
 

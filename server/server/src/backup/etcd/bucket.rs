@@ -1,4 +1,4 @@
-//! The buckets of a bbolt file: each is a tree of pages with its entries in the order of their keys.
+//! bbolt buckets. Each bucket is a B+ tree of pages with entries sorted by key.
 
 use std::io;
 
@@ -7,35 +7,39 @@ use bytes::{Buf, Bytes};
 use super::damaged;
 use super::page::{Entry, Page, Pages};
 
-/// The most pages between the root of a tree and an entry. Each branch has two pages below it at least.
+/// The maximum tree depth. Every branch has at least two children.
 const DEPTH_MAX: usize = 48;
 
-/// Walks through the entries of one bucket. Nothing follows an error.
+/// An iterator over the entries of a bucket. It ends after the first error.
 ///
-/// The keys must rise, and no page below a branch may be empty. So a tree whose pages lead in a circle ends with an error.
+/// Keys must be strictly increasing and child pages must not be empty, so a cycle in the tree
+/// results in an error.
 #[derive(Debug)]
 pub struct Entries<'a> {
     pages: &'a Pages,
-    /// The pages from the root to the next entry, and the next element of each.
+    /// The pages from the root to the next entry, each with the index of its next element.
     path: Vec<(Page, usize)>,
     newest: Bytes,
 }
 
 impl<'a> Entries<'a> {
-    /// Begins with the bucket of all buckets.
+    /// Iterates over the root bucket, which contains all other buckets.
     ///
     /// # Errors
-    /// If its first page can't be read.
+    ///
+    /// Returns an error if the root page cannot be read.
     pub fn of_root(pages: &'a Pages) -> io::Result<Self> {
         Ok(Self::below(pages, pages.page(pages.root())?))
     }
 
-    /// Begins with the bucket that has this `value` in the bucket of all buckets. A small one is inside the value.
+    /// Iterates over the bucket described by `value`, an entry of the root bucket. Small buckets
+    /// are stored inline in the value.
     ///
     /// # Errors
-    /// If its first page can't be read.
+    ///
+    /// Returns an error if the bucket's first page cannot be read.
     pub fn of_bucket(pages: &'a Pages, mut value: Bytes) -> io::Result<Self> {
-        let wrong = || damaged("one of its buckets is no bucket");
+        let wrong = || damaged("invalid bucket header");
         let root = value.try_get_u64_le().map_err(|_| wrong())?;
         let _sequence = value.try_get_u64_le().map_err(|_| wrong())?;
         let page = match root {
@@ -54,7 +58,7 @@ impl<'a> Entries<'a> {
     }
 
     fn advance(&mut self) -> io::Result<Option<Entry>> {
-        let wrong = |what| damaged(format!("one of its pages {what}"));
+        let wrong = |what| damaged(format!("a page {what}"));
         while let Some((page, next)) = self.path.last_mut() {
             let index = *next;
             *next += 1;
@@ -62,7 +66,7 @@ impl<'a> Entries<'a> {
                 self.path.pop();
             } else if page.is_leaf {
                 let entry = page.entry(index);
-                let entry = entry.ok_or_else(|| wrong("has an entry that lies elsewhere"))?;
+                let entry = entry.ok_or_else(|| wrong("has an entry out of bounds"))?;
                 if entry.key <= self.newest {
                     return Err(wrong("has keys out of order"));
                 }
@@ -70,10 +74,10 @@ impl<'a> Entries<'a> {
                 return Ok(Some(entry));
             } else {
                 let child = page.child(index);
-                let child = child.ok_or_else(|| wrong("has more elements than room"))?;
+                let child = child.ok_or_else(|| wrong("has too many elements"))?;
                 let child = self.pages.page(child)?;
                 if child.count == 0 || self.path.len() == DEPTH_MAX {
-                    return Err(wrong("leads nowhere"));
+                    return Err(wrong("has an empty child or is nested too deeply"));
                 }
                 self.path.push((child, 0));
             }

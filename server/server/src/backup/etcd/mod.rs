@@ -1,7 +1,8 @@
-//! Snapshots of etcd, read and written.
+//! Reading and writing etcd snapshots.
 //!
-//! Such a file is a bbolt database: a tree of pages (`page.rs`) for each bucket (`bucket.rs`). etcd has all versions of all keys
-//! in the bucket `key`, by their revision (`version.rs`), and its leases, users and roles in others (`registry.rs`).
+//! An etcd snapshot is a bbolt database with one tree of pages (`page.rs`) per bucket
+//! (`bucket.rs`). etcd stores every version of every key in the `key` bucket, ordered by revision
+//! (`version.rs`), and stores leases, users and roles in other buckets (`registry.rs`).
 
 mod bucket;
 mod page;
@@ -15,9 +16,9 @@ pub use write::write;
 
 use std::io;
 
-/// The bucket of all versions of all keys.
+/// The bucket that holds all key versions.
 const KEY: &str = "key";
-/// The bucket of the compaction, and of what etcd's Raft needs.
+/// The bucket that holds the compaction revision and etcd's Raft metadata.
 const META: &str = "meta";
 const LEASE: &str = "lease";
 const AUTH: &str = "auth";

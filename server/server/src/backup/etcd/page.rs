@@ -1,10 +1,11 @@
 //! The pages of a bbolt file.
 //!
-//! A page begins with its number (8 bytes), its kind (2), the number of its elements (2), and the number of pages that
-//! follow it and belong to it (4). Then come the elements, 16 bytes each, and the keys and values. An element says how far
-//! behind its own beginning its key is. Integers are little-endian.
+//! A page header consists of the page ID (8 bytes), flags (2), element count (2) and overflow page
+//! count (4). It is followed by the elements, 16 bytes each, and then by the keys and values. Each
+//! element stores the offset of its key relative to the element itself. Integers are little-endian.
 //!
-//! The first two pages are meta pages: the one with the higher transaction says where the tree begins.
+//! The first two pages are meta pages. The one with the higher transaction ID points to the root of
+//! the tree.
 
 use std::fs::File;
 use std::io;
@@ -22,15 +23,16 @@ pub const VERSION: u32 = 2;
 pub const BRANCH: u16 = 1;
 pub const LEAF: u16 = 2;
 pub const META: u16 = 4;
-/// The kinds of a leaf's elements.
+/// Leaf element flags.
 pub const ENTRY: u32 = 0;
 pub const BUCKET: u32 = 1;
 
-/// The possible sizes of a page in bytes. bbolt takes that of the machine's memory.
+/// The possible page sizes in bytes. bbolt uses the page size of the operating system.
 const PAGE_SIZES: [u64; 5] = [4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10];
-/// The most bytes of a leaf with its keys and values. bbolt puts up to four values of any size into one.
+/// The maximum size of a leaf, including keys and values. bbolt may put up to four values of any
+/// size in one leaf.
 const LEAF_BYTES_MAX: u64 = 256 << 20;
-/// The most bytes of a branch. It has keys only, and theirs are short.
+/// The maximum size of a branch, which holds only short keys.
 const BRANCH_BYTES_MAX: u64 = 1 << 20;
 
 /// The pages of one file.
@@ -40,15 +42,16 @@ pub struct Pages {
     page_bytes: u64,
     /// The number of pages in use.
     count: u64,
-    /// The page at which the tree begins.
+    /// The ID of the root page.
     root: u64,
 }
 
 impl Pages {
-    /// Returns whether a file begins like one of bbolt.
+    /// Returns whether a file has bbolt's magic number.
     ///
     /// # Errors
-    /// If it can't be read.
+    ///
+    /// Returns an error if the file cannot be read.
     pub fn are_in(file: &File) -> io::Result<bool> {
         let mut magic = [0; 4];
         match file.read_exact_at(&mut magic, HEADER_BYTES as u64) {
@@ -58,25 +61,27 @@ impl Pages {
         }
     }
 
-    /// Opens the pages in the first `bytes` of a file.
+    /// Opens the database in the first `bytes` bytes of a file.
     ///
     /// # Errors
-    /// If it can't be read, has no sound meta page, or is cut off.
+    ///
+    /// Returns an error if the file is unreadable, is truncated or has no valid meta page.
     pub fn open(file: File, bytes: u64) -> io::Result<Self> {
         let mut found: Vec<Meta> = Meta::read(&file, 0)?.into_iter().collect();
-        // The place of the second one is the size of a page, which only the first one tells, if it is sound.
+        // The offset of the second meta page is the page size, which is unknown if the first one is
+        // corrupt. Try every possible size.
         for size in PAGE_SIZES {
             let second = Meta::read(&file, size)?;
             found.extend(second.filter(|meta| meta.page_bytes == size));
         }
         let newest = found.into_iter().max_by_key(|meta| meta.transaction);
-        let meta = newest.ok_or_else(|| damaged("neither of its first two pages is sound"))?;
+        let meta = newest.ok_or_else(|| damaged("both meta pages are invalid"))?;
         if !PAGE_SIZES.contains(&meta.page_bytes) {
-            return Err(damaged("the size of its pages is impossible"));
+            return Err(damaged("invalid page size"));
         }
         let end = meta.count.checked_mul(meta.page_bytes);
         if end.is_none_or(|end| end > bytes) {
-            return Err(damaged("it is cut off"));
+            return Err(damaged("the file is truncated"));
         }
         Ok(Self {
             file,
@@ -86,17 +91,18 @@ impl Pages {
         })
     }
 
-    /// Returns the page at which the tree begins.
+    /// Returns the ID of the root page.
     pub fn root(&self) -> u64 {
         self.root
     }
 
-    /// Reads a page, with those that belong to it.
+    /// Reads a page, including its overflow pages.
     ///
     /// # Errors
-    /// If the file can't be read, or there is no such page of a tree.
+    ///
+    /// Returns an error if the file cannot be read or `id` is not a valid branch or leaf page.
     pub fn page(&self, id: u64) -> io::Result<Page> {
-        let wrong = || damaged(format!("page {id} is not what the tree says"));
+        let wrong = || damaged(format!("page {id} is not a valid tree page"));
         if !(2..self.count).contains(&id) {
             return Err(wrong());
         }
@@ -120,7 +126,7 @@ impl Pages {
     }
 }
 
-/// A meta page that is sound.
+/// A validated meta page.
 struct Meta {
     page_bytes: u64,
     root: u64,
@@ -129,7 +135,7 @@ struct Meta {
 }
 
 impl Meta {
-    /// Reads the meta page at `offset`, or returns `None` if there is no sound one.
+    /// Reads the meta page at `offset`. Returns `None` if it is invalid.
     fn read(file: &File, offset: u64) -> io::Result<Option<Self>> {
         let mut stored = [0; META_BYTES];
         match file.read_exact_at(&mut stored, offset + HEADER_BYTES as u64) {
@@ -138,7 +144,7 @@ impl Meta {
         }
         let number = |at: usize| {
             let bytes = stored[at..at + 8].try_into();
-            u64::from_le_bytes(bytes.expect("it has 8 bytes"))
+            u64::from_le_bytes(bytes.expect("slice should be 8 bytes long"))
         };
         let begin = u64::from(MAGIC) | u64::from(VERSION) << 32;
         let is_sound = number(0) == begin && number(56) == fnv_1a(&stored[..56]);
@@ -157,13 +163,13 @@ pub fn fnv_1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
-/// A page of a tree: a leaf has keys and values, and a branch has other pages.
+/// A tree page: either a leaf with keys and values, or a branch with child pages.
 #[derive(Debug)]
 pub struct Page {
     bytes: Bytes,
-    /// Whether it has keys and values.
+    /// Whether the page is a leaf.
     pub is_leaf: bool,
-    /// The number of its elements.
+    /// The number of elements.
     pub count: usize,
 }
 
@@ -179,7 +185,7 @@ pub struct Entry {
 }
 
 impl Page {
-    /// Returns the page with this content, unless it is of another kind.
+    /// Parses a page. Returns `None` if it is neither a branch nor a leaf.
     pub fn new(bytes: Bytes) -> Option<Self> {
         let header = bytes.get(..HEADER_BYTES)?;
         let half = |at| u16::from_le_bytes([header[at], header[at + 1]]);
@@ -196,7 +202,7 @@ impl Page {
         })
     }
 
-    /// Returns a key of a leaf with its value, unless they lie outside of the page.
+    /// Returns the entry at `index` of a leaf, or `None` if it is out of bounds.
     pub fn entry(&self, index: usize) -> Option<Entry> {
         let at = HEADER_BYTES + index * ELEMENT_BYTES;
         let key = at.checked_add(self.u32(at + 4)? as usize)?;
@@ -209,7 +215,7 @@ impl Page {
         })
     }
 
-    /// Returns the number of a page below a branch.
+    /// Returns the page ID of a branch's child at `index`.
     pub fn child(&self, index: usize) -> Option<u64> {
         self.u64(HEADER_BYTES + index * ELEMENT_BYTES + 8)
     }

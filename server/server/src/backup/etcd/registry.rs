@@ -1,4 +1,4 @@
-//! etcd's leases, users and roles, which have buckets of their own.
+//! etcd's buckets for leases, users and roles.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,10 +14,11 @@ use crate::store::{Registry, TTL_MAX};
 const ENABLED: &[u8] = b"authEnabled";
 const REVISION: &[u8] = b"authRevision";
 
-/// The entries of a bucket, in order.
+/// The entries of a bucket, sorted by key.
 pub type Bucket = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A lease, as etcd stores it. Without the time that was left of it: a new leader gives it its full time.
+/// A lease as stored by etcd. The remaining TTL is omitted, because a new leader resets every lease
+/// to its full TTL.
 #[derive(Clone, PartialEq, Message)]
 struct StoredLease {
     #[prost(int64, tag = "1")]
@@ -46,10 +47,11 @@ struct StoredRole {
     permissions: Vec<Permission>,
 }
 
-/// Reads the buckets. `entries` returns those of the bucket with this name.
+/// Decodes the lease and auth buckets. `entries` returns the entries of the named bucket.
 ///
 /// # Errors
-/// If an entry can't be read, or makes no sense.
+///
+/// Returns an error if an entry is unreadable or invalid.
 pub fn decode(entries: impl Fn(&str) -> io::Result<Vec<Entry>>) -> io::Result<Registry> {
     let leases = entries(LEASE)?.into_iter().map(lease);
     let users = entries(AUTH_USERS)?.into_iter().map(user);
@@ -65,7 +67,7 @@ pub fn decode(entries: impl Fn(&str) -> io::Result<Vec<Entry>>) -> io::Result<Re
             REVISION => {
                 let revision = value[..].try_into();
                 let revision =
-                    revision.map_err(|_| damaged("the revision of its users is wrong"))?;
+                    revision.map_err(|_| damaged("invalid auth revision"))?;
                 auth.revision = u64::from_be_bytes(revision);
             }
             _ => {}
@@ -85,7 +87,7 @@ fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
     };
     let StoredLease { id, ttl } = stored
         .filter(is_sound)
-        .ok_or_else(|| damaged("one of its leases is wrong"))?;
+        .ok_or_else(|| damaged("invalid lease record"))?;
     let granted = 0;
     Ok((id, Lease { id, ttl, granted }))
 }
@@ -93,7 +95,7 @@ fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
 fn user(entry: Entry) -> io::Result<User> {
     let stored = StoredUser::decode(entry.value).ok();
     let stored = stored.filter(|user| user.name.as_bytes() == entry.key);
-    let mut stored = stored.ok_or_else(|| damaged("one of its users is wrong"))?;
+    let mut stored = stored.ok_or_else(|| damaged("invalid user record"))?;
     stored.roles.sort_unstable();
     Ok(User {
         name: stored.name,
@@ -107,7 +109,7 @@ fn user(entry: Entry) -> io::Result<User> {
 fn role(entry: Entry) -> io::Result<Role> {
     let stored = StoredRole::decode(entry.value).ok();
     let stored = stored.filter(|role| role.name.as_bytes() == entry.key);
-    let mut stored = stored.ok_or_else(|| damaged("one of its roles is wrong"))?;
+    let mut stored = stored.ok_or_else(|| damaged("invalid role record"))?;
     stored.permissions.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(Role {
         name: stored.name,
@@ -115,7 +117,7 @@ fn role(entry: Entry) -> io::Result<Role> {
     })
 }
 
-/// Returns the buckets with their names.
+/// Encodes the registry as named buckets.
 pub fn encode(registry: Registry) -> [(&'static str, Bucket); 4] {
     let Auth {
         enabled,

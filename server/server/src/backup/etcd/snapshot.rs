@@ -1,4 +1,4 @@
-//! One of etcd's snapshots, or a copy of its database.
+//! Reads an etcd snapshot or a copy of an etcd database.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,14 +11,14 @@ use super::page::{Entry, Pages};
 use super::{KEY, META, damaged, registry, version};
 use crate::store::{Point, REVISION_MAX, Record, Revision, Summary};
 
-/// The revision up to which a compaction is finished, and the one up to which it was asked for.
+/// The keys of the finished and the scheduled compaction revision.
 pub const COMPACTED: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
-/// The version of etcd whose buckets these are, since 3.6.
+/// The key of the storage version, present since etcd 3.6.
 const STORAGE_VERSION: &str = "storageVersion";
-/// The newest version whose buckets are known.
+/// The latest supported storage version.
 const NEWEST: (u32, u32) = (3, 7);
 
-/// A snapshot of etcd that was read to its end, and checked.
+/// An etcd snapshot that has been fully read and verified.
 #[derive(Debug)]
 pub struct Snapshot {
     pages: Pages,
@@ -28,18 +28,21 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Returns whether a file begins like a snapshot of etcd.
+    /// Returns whether a file looks like an etcd snapshot.
     ///
     /// # Errors
-    /// If it can't be read.
+    ///
+    /// Returns an error if the file cannot be read.
     pub fn is_in(file: &File) -> io::Result<bool> {
         Pages::are_in(file)
     }
 
-    /// Reads the first `bytes` of a file, and checks them.
+    /// Reads and verifies the first `bytes` bytes of a file.
     ///
     /// # Errors
-    /// If they can't be read, are damaged, or are of a newer version of etcd.
+    ///
+    /// Returns an error if the file is unreadable or corrupt, or was written by an unsupported
+    /// version of etcd.
     pub fn open(file: File, bytes: u64) -> io::Result<Self> {
         let pages = Pages::open(file, bytes)?;
         let buckets = Entries::of_root(&pages)?.map(|entry| match entry? {
@@ -48,7 +51,7 @@ impl Snapshot {
                 key,
                 value,
             } => Ok((key, value)),
-            Entry { key, .. } => Err(damaged(format!("{} is no bucket", key.escape_ascii()))),
+            Entry { key, .. } => Err(damaged(format!("{} is not a bucket", key.escape_ascii()))),
         });
         let buckets = buckets.collect::<io::Result<_>>()?;
         let mut snapshot = Self {
@@ -64,20 +67,21 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    /// Returns its summary. The hash is the one that `etcdutl snapshot status` shows.
+    /// Returns the snapshot's summary. The hash matches that of `etcdutl snapshot status`.
     pub fn summary(&self) -> Summary {
         self.summary
     }
 
-    /// Returns all that belongs to its records.
+    /// Returns the snapshot's metadata.
     pub fn point(&self) -> &Point {
         &self.point
     }
 
-    /// Returns its records, oldest first.
+    /// Returns the snapshot's records, oldest first.
     ///
     /// # Errors
-    /// If the file can't be read.
+    ///
+    /// Returns an error if the file cannot be read.
     pub fn records(&self) -> io::Result<impl Iterator<Item = io::Result<(Revision, Record)>>> {
         let versions = self.entries(KEY)?.map(|entry| {
             let Entry { key, value, .. } = entry?;
@@ -87,7 +91,8 @@ impl Snapshot {
         Ok(versions.filter_map(Result::transpose))
     }
 
-    /// Returns the entries of a bucket. Older versions of etcd don't have all buckets.
+    /// Returns the entries of a bucket. A missing bucket is treated as empty, because older etcd
+    /// versions lack some.
     fn entries(&self, name: &str) -> io::Result<impl Iterator<Item = io::Result<Entry>>> {
         let value = self.buckets.get(name.as_bytes()).cloned();
         let entries = value.map(|value| Entries::of_bucket(&self.pages, value));
@@ -102,7 +107,7 @@ impl Snapshot {
 
     fn check_version(&self) -> io::Result<()> {
         if !self.buckets.contains_key(KEY.as_bytes()) {
-            return Err(damaged("it has no keys of etcd"));
+            return Err(damaged("not an etcd database: the key bucket is missing"));
         }
         let Some(stored) = self.meta(STORAGE_VERSION)? else {
             return Ok(());
@@ -113,13 +118,13 @@ impl Snapshot {
             (Some(Ok(major)), Some(Ok(minor))) if (major, minor) <= NEWEST => Ok(()),
             _ => {
                 let (major, minor) = NEWEST;
-                let known = format!("the newest known one is {major}.{minor}");
-                Err(damaged(format!("it is of etcd {stored}, and {known}")))
+                let known = format!("the latest supported version is {major}.{minor}");
+                Err(damaged(format!("written by etcd {stored}, but {known}")))
             }
         }
     }
 
-    /// Reads everything once.
+    /// Reads every entry once to verify and summarize the snapshot.
     fn summarize(&self) -> io::Result<Summary> {
         let mut summary = Summary::default();
         let mut newest = Revision::default();
@@ -132,7 +137,7 @@ impl Snapshot {
                 if name == KEY.as_bytes() {
                     let (revision, _) = version::decode(&key, &value)?;
                     if revision <= newest {
-                        return Err(damaged(format!("it has revision {revision} twice")));
+                        return Err(damaged(format!("duplicate revision {revision}")));
                     }
                     newest = revision;
                     summary.records += 1;
@@ -151,13 +156,13 @@ impl Snapshot {
                 point.compacted = point.compacted.max(revision.main);
             }
         }
-        // A compaction may have removed the newest deletion.
+        // Compaction may have removed the latest tombstone.
         point.revision = point
             .revision
             .max(self.summary.revision)
             .max(point.compacted);
         if point.revision > REVISION_MAX {
-            return Err(damaged("its revision is too high"));
+            return Err(damaged("revision is too high"));
         }
         point.registry = registry::decode(|name| self.entries(name)?.collect())?;
         Ok(point)

@@ -1,7 +1,8 @@
-//! Versions of keys in etcd's bucket `key`.
+//! Key versions in etcd's `key` bucket.
 //!
-//! Its key is the revision: the main one, `_`, and the number within the request, as big-endian integers; a deletion has
-//! a `t` behind them. Its value is what clients get.
+//! An entry's key is its revision: the main revision, `_` and the sub-revision, as big-endian
+//! integers, followed by `t` for a tombstone. The value is the `KeyValue` message that clients
+//! receive.
 
 use std::io;
 
@@ -13,7 +14,7 @@ use crate::store::{Record, Revision};
 
 const DELETION: u8 = b't';
 
-/// Encodes a revision, as etcd does for the key of a version, and for the revision of a compaction.
+/// Encodes a revision in the format that etcd uses for key versions and compaction revisions.
 pub fn encode_revision(revision: Revision) -> Vec<u8> {
     let mut key = revision.main.to_be_bytes().to_vec();
     key.push(b'_');
@@ -21,7 +22,7 @@ pub fn encode_revision(revision: Revision) -> Vec<u8> {
     key
 }
 
-/// Decodes a revision, and returns whether it is a deletion.
+/// Decodes a revision and whether it is a tombstone.
 pub fn decode_revision(key: &[u8]) -> io::Result<(Revision, bool)> {
     let decode = || {
         let (main, rest) = key.split_first_chunk()?;
@@ -33,7 +34,7 @@ pub fn decode_revision(key: &[u8]) -> io::Result<(Revision, bool)> {
         let is_deletion = end == [DELETION];
         (revision.main >= 0 && (is_deletion || end.is_empty())).then_some((revision, is_deletion))
     };
-    decode().ok_or_else(|| damaged(format!("it has a wrong revision: {}", key.escape_ascii())))
+    decode().ok_or_else(|| damaged(format!("invalid revision: {}", key.escape_ascii())))
 }
 
 /// Encodes a version.
@@ -51,14 +52,16 @@ pub fn encode(revision: Revision, record: Record) -> (Vec<u8>, Vec<u8>) {
     (key, value.encode_to_vec())
 }
 
-/// Decodes a version. etcdutl marks a raised revision by one without a key: there is no record for it.
+/// Decodes a version. etcdutl marks a revision bump with an empty entry, for which no record is
+/// returned.
 pub fn decode(key: &[u8], value: &[u8]) -> io::Result<(Revision, Option<Record>)> {
     let (revision, is_deletion) = decode_revision(key)?;
     if value.is_empty() {
         return Ok((revision, None));
     }
-    let wrong = || damaged(format!("its record of revision {revision} is wrong"));
-    // Decoding copies what comes from a slice. A part of a page would keep the whole page in memory.
+    let wrong = || damaged(format!("invalid record at revision {revision}"));
+    // Decode from a slice so that the data is copied. Sharing the buffer would keep the whole page
+    // in memory.
     let version = KeyValue::decode(value).map_err(|_| wrong())?;
     let possible = 1..=revision.main;
     let was_put =

@@ -1,7 +1,7 @@
-//! Writes a store as a snapshot of etcd.
+//! Writes a store as an etcd snapshot.
 //!
-//! Each page is written once, in the order of the file: the leaves of a bucket, then the branches above them. The meta
-//! pages come last, since they name the root.
+//! Pages are written once, in file order: first the leaves of a bucket, then its branches. The meta
+//! pages are written last, because they point to the root.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, Write};
@@ -19,17 +19,19 @@ use super::{KEY, META, registry, version};
 use crate::store::{Revision, SnapshotReader};
 
 const PAGE_BYTES: usize = 4096;
-/// The most pages below a branch.
+/// The maximum number of children of a branch.
 const CHILDREN_MAX: usize = 100;
-/// The buckets that etcd expects, and that have nothing of the store in them.
+/// Buckets that etcd expects but that hold no store data.
 const EMPTY: [&str; 4] = ["alarm", "cluster", "members", "members_removed"];
-/// The place of the list of free pages, if there is none.
+/// The page ID that marks the absence of a freelist.
 const NO_FREE_LIST: u64 = u64::MAX;
 
-/// Writes the store whose snapshot is in `store` into an empty file, with the SHA-256 at the end.
+/// Converts the store snapshot read from `store` and writes it to the empty file `out`, followed by
+/// a SHA-256 checksum.
 ///
 /// # Errors
-/// If the snapshot is damaged, or one of them can't be read or written.
+///
+/// Returns an error if the snapshot is corrupt or an I/O operation fails.
 pub fn write(store: &mut dyn Read, out: &mut File) -> io::Result<()> {
     let mut store = SnapshotReader::begin(store)?;
     let point = store.point().clone();
@@ -64,7 +66,7 @@ fn meta(compacted: i64) -> Bucket {
     compacted.into_iter().flat_map(entry).collect()
 }
 
-/// Appends the SHA-256 of a file to it.
+/// Appends the file's SHA-256 checksum to it.
 fn seal(file: &mut File) -> io::Result<()> {
     let mut hash = Sha256::new();
     file.rewind()?;
@@ -72,14 +74,14 @@ fn seal(file: &mut File) -> io::Result<()> {
     file.write_all(&hash.finalize())
 }
 
-/// A bbolt file under way.
+/// A bbolt file that is being written.
 struct Tree<'a> {
     out: BufWriter<&'a mut File>,
-    /// The number of the next page.
+    /// The ID of the next page.
     next: u64,
 }
 
-/// A page that is written, and its first key.
+/// A written page and its first key.
 struct Child {
     key: Vec<u8>,
     page: u64,
@@ -92,7 +94,7 @@ impl<'a> Tree<'a> {
         Ok(Self { out, next: 2 })
     }
 
-    /// Writes the entries of a bucket, and returns its root. Their keys must rise.
+    /// Writes a bucket and returns the ID of its root page. The entries must be sorted by key.
     fn bucket(
         &mut self,
         entries: impl Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>>,
@@ -129,7 +131,8 @@ impl<'a> Tree<'a> {
         })
     }
 
-    /// Writes the branches above these pages. They share the pages evenly: etcd can't change a branch that has only one.
+    /// Writes one level of branches above `children`. The children are distributed evenly, because
+    /// etcd cannot modify a branch with only one child.
     fn branches(&mut self, children: Vec<Child>) -> io::Result<Vec<Child>> {
         let (pages, branches) = (children.len(), children.len().div_ceil(CHILDREN_MAX));
         let mut children = children.into_iter();
@@ -149,7 +152,7 @@ impl<'a> Tree<'a> {
         }
         let first = children.into_iter().next();
         Ok(Child {
-            key: first.expect("a branch has pages below it").key,
+            key: first.expect("branch should have children").key,
             page: self.page(BRANCH, page)?,
         })
     }
@@ -167,13 +170,13 @@ impl<'a> Tree<'a> {
         Ok(id)
     }
 
-    /// Writes the bucket of all buckets, and the meta pages.
+    /// Writes the root bucket and the meta pages.
     fn finish(mut self, buckets: Bucket) -> io::Result<()> {
         let buckets: Vec<_> = buckets.into_iter().collect();
         let root = self.leaf(&buckets, BUCKET)?.page;
         self.out.rewind()?;
         for id in [0, 1] {
-            // The transaction of the first page is the newer one, as in etcd's snapshots.
+            // The first meta page has the higher transaction ID, as in etcd's snapshots.
             let transaction = 2 - id;
             let mut meta = [MAGIC, VERSION, PAGE_BYTES as u32, 0]
                 .map(u32::to_le_bytes)
@@ -215,7 +218,7 @@ impl NewPage {
         }
     }
 
-    /// Adds what belongs to the next element, and returns how far behind the element it begins.
+    /// Appends the data of the next element and returns its offset relative to that element.
     fn add(&mut self, parts: &[&[u8]]) -> u32 {
         let place = self.count * ELEMENT_BYTES - self.elements.len() + self.content.len();
         parts

@@ -1,23 +1,26 @@
-//! Finds the name in a block of fields, which HPACK compresses (RFC 7541).
+//! Finds the authority in an HPACK header block (RFC 7541).
 //!
-//! Both sides keep a table of fields that were sent before, and the client refers to them by number. The table here gets the
-//! overwritten name. So a client that refers to it needs nothing further. A name that the table has lost is sent again.
+//! Both sides keep a dynamic table of previously sent fields, which the client references by index.
+//! The server's table receives the overwritten value, so later references need no handling. If the
+//! entry is evicted, the client sends the value again.
 
 use std::borrow::Cow;
 
 use axum::http::uri::Authority;
 
 const AUTHORITY: &[u8] = b":authority";
-/// The number of that field in the table.
+/// The index of `:authority` in the static table.
 const AUTHORITY_INDEX: usize = 1;
-/// The bit that says that a string is compressed. It is in the byte that the string's length begins with.
+/// The Huffman flag, in the first byte of a string's length.
 const COMPRESSED: u8 = 0x80;
-/// The most further bytes of a number. The library refuses longer ones.
+/// The maximum number of continuation bytes in an integer. The HTTP/2 library rejects longer
+/// integers.
 const NUMBER_BYTES_MAX: usize = 4;
 
-/// The shortest code of a character has so many bits.
+/// The length of the shortest Huffman code in bits.
 const CODE_BITS_MIN: usize = 5;
-/// The characters with codes of 5 bits, of 6, and so on, in the order of their codes. Those with longer codes are in no client's name.
+/// The characters with Huffman codes of 5 bits, 6 bits and so on, in code order. Characters with
+/// longer codes do not occur in any client's authority.
 const CHARACTERS: [&[u8]; 11] = [
     b"012aceiost",
     b" %-./3456789=A_bdfghlmnpru",
@@ -32,7 +35,7 @@ const CHARACTERS: [&[u8]; 11] = [
     b"<`{",
 ];
 
-/// Overwrites the name in a block of fields if the library would refuse it.
+/// Overwrites the authority in a header block if the HTTP/2 library would reject it.
 pub(super) fn overwrite_refused_name(fields: &mut [u8]) {
     let Some((at, name)) = find_name(fields) else {
         return;
@@ -41,7 +44,8 @@ pub(super) fn overwrite_refused_name(fields: &mut [u8]) {
         return;
     };
     let length = name.bytes.len();
-    // The client's table counts the characters of the name. If ours counted more, it would lose fields that the client still refers to.
+    // The client's table is sized by the decoded length. A longer value on our side would evict
+    // fields that the client still references.
     if Authority::try_from(&*text).is_err() && length <= text.len() {
         let value = at + name.length_bytes;
         fields[at] &= !COMPRESSED;
@@ -49,14 +53,15 @@ pub(super) fn overwrite_refused_name(fields: &mut [u8]) {
     }
 }
 
-/// Returns the name and where it begins. There is none if the client refers to a name that it has sent before.
+/// Returns the authority's offset and value, or `None` if the client references a previously sent
+/// value.
 fn find_name(fields: &[u8]) -> Option<(usize, Text<'_>)> {
     let mut rest = fields;
     loop {
         let (index_bits, has_value) = match *rest.first()? {
             0x80.. => (7, false),
             0x40.. => (6, true),
-            // This is no field, but a new size of the table.
+            // A dynamic table size update, not a field.
             0x20.. => (5, false),
             _ => (4, true),
         };
@@ -76,16 +81,16 @@ fn find_name(fields: &[u8]) -> Option<(usize, Text<'_>)> {
     }
 }
 
-/// A string as it is sent.
+/// A string literal as sent on the wire.
 struct Text<'a> {
     bytes: &'a [u8],
     is_compressed: bool,
-    /// The size of the length before it.
+    /// The size of the length prefix.
     length_bytes: usize,
 }
 
 impl<'a> Text<'a> {
-    /// Returns the characters. There are none if a character has a long code.
+    /// Decodes the string. Returns `None` if it contains a character with a long Huffman code.
     fn text(&self) -> Option<Cow<'a, [u8]>> {
         match self.is_compressed {
             true => decompress(self.bytes).map(Cow::Owned),
@@ -107,8 +112,9 @@ fn take_text<'a>(fields: &mut &'a [u8]) -> Option<Text<'a>> {
     })
 }
 
-/// Takes a number that begins in the last `bits` of the next byte. If these bits are all set, further bytes add to it, the lowest
-/// first, with 7 bits in each. The highest bit says that another one follows.
+/// Consumes an HPACK integer with a prefix of `bits` bits. If all prefix bits are set, continuation
+/// bytes add 7 bits each, least significant first. The high bit of each indicates that another byte
+/// follows.
 fn take_number(fields: &mut &[u8], bits: u32) -> Option<usize> {
     let mask = (1 << bits) - 1;
     let mut number = usize::from(fields.split_off_first()? & mask);
@@ -125,14 +131,15 @@ fn take_number(fields: &mut &[u8], bits: u32) -> Option<usize> {
     None
 }
 
-/// Decompresses a string. Codes of one length follow each other, and those of the next length begin after them. The bits that fill up
-/// the last byte are the beginning of a code, and give no character.
+/// Decodes a string in the canonical Huffman code, where codes of the same length are consecutive
+/// and precede those of the next length. The padding in the last byte is an incomplete code and
+/// yields no character.
 fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     let (mut code, mut length) = (0, 0);
     for place in 0..bytes.len() * 8 {
         let bit = bytes[place / 8] >> (7 - place % 8) & 1;
-        // `code` counts from the first code of this length.
+        // `code` is relative to the first code of this length.
         code = code * 2 + usize::from(bit);
         length += 1;
         if length < CODE_BITS_MIN {

@@ -1,4 +1,5 @@
-//! The judge is an independent implementation of HPACK: it compresses what the clients send, and reads what the library sees.
+//! An independent HPACK implementation serves as the oracle: it encodes the clients' requests and
+//! decodes the filtered output.
 
 use std::future::poll_fn;
 use std::time::Duration;
@@ -24,19 +25,20 @@ const REFUSED: &[&[u8]] = &[
     b"#initially=[127.0.0.1:2379]",
     b"#initially=[https://etcd-0.etcd:2379;https://etcd-1.etcd:2379;https://etcd-2.etcd:2379;https://etcd-3.etcd:2379;https://etcd-4.etcd:2379]",
 ];
-/// More calls than the table has room for.
+/// Enough requests to overflow the dynamic table.
 const CALLS: usize = 300;
-/// The random bytes that so many calls take at least.
+/// The minimum amount of random input for that many requests.
 const DRAWN_BYTES: u32 = 16 << 10;
-/// Time for random connections, of which each takes some 20 ms.
+/// The time budget for random connections, each of which takes about 20 ms.
 const BUDGET: Duration = Duration::from_secs(1);
 
-/// Returns `sent` as the library sees it if it comes in pieces of `piece_bytes` and the library reads `read_bytes` at once.
+/// Returns the filtered form of `sent` when it arrives in chunks of `piece_bytes` and is read
+/// `read_bytes` at a time.
 fn overwritten(sent: &[u8], piece_bytes: usize, read_bytes: usize) -> Vec<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().build();
-    runtime.expect("it starts").block_on(async {
+    runtime.expect("runtime should start").block_on(async {
         let (mut client, mut server) = tokio::io::duplex(piece_bytes);
-        let send = async move { client.write_all(sent).await.expect("it is read") };
+        let send = async move { client.write_all(sent).await.expect("write should succeed") };
         let receive = async {
             let (mut names, mut seen) = (Names::new(), Vec::new());
             loop {
@@ -44,7 +46,7 @@ fn overwritten(sent: &[u8], piece_bytes: usize, read_bytes: usize) -> Vec<u8> {
                 let mut buffer = ReadBuf::new(&mut bytes);
                 let read =
                     poll_fn(|context| names.poll_read(Pin::new(&mut server), context, &mut buffer));
-                read.await.expect("it can be read");
+                read.await.expect("read should succeed");
                 match buffer.filled() {
                     [] => return seen,
                     bytes => seen.extend_from_slice(bytes),
@@ -56,12 +58,12 @@ fn overwritten(sent: &[u8], piece_bytes: usize, read_bytes: usize) -> Vec<u8> {
 }
 
 fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len()).expect("it is short");
+    let length = u32::try_from(payload.len()).expect("payload length should fit in u32");
     let header = [&length.to_be_bytes()[1..], &[kind, 4, 0, 0, 0, 1]].concat();
     [&header[..], payload].concat()
 }
 
-/// Returns the payloads of the frames that requests begin with.
+/// Returns the payloads of the HEADERS frames.
 fn blocks(mut connection: &[u8]) -> Vec<Vec<u8>> {
     connection = &connection[PREFACE.len()..];
     let mut blocks = Vec::new();
@@ -75,13 +77,13 @@ fn blocks(mut connection: &[u8]) -> Vec<Vec<u8>> {
     blocks
 }
 
-/// The requests of one client, and the bytes that it sends.
+/// The requests of one client and their wire encoding.
 struct Requests {
     fields: Vec<Vec<Field>>,
     sent: Vec<u8>,
 }
 
-/// Draws a connection whose client calls the server by one of these names.
+/// Generates a random connection that uses one of `names` as its authority.
 fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
     let mut encoder = Encoder::default();
     let name = *draw.choose(names)?;
@@ -91,7 +93,7 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
         if draw.ratio(1, 200)? {
             let size = draw.int_in_range(0..=4096)?;
             let resized = encoder.update_max_dynamic_size(size, &mut block);
-            resized.expect("it is allowed");
+            resized.expect("table size should be valid");
         }
         let mut fields: Vec<Field> = vec![
             (b":method".into(), b"POST".into()),
@@ -127,11 +129,11 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
                 flags |= Encoder::HUFFMAN_NAME | Encoder::HUFFMAN_VALUE;
             }
             let encoded = encoder.encode((name.clone(), value.clone(), flags), &mut block);
-            encoded.expect("it can be sent");
+            encoded.expect("field should encode");
         }
         all.push(fields);
         sent.extend(frame(HEADERS, &block));
-        // Bytes in other frames may look like a refused name, and are none.
+        // Other frames must not be modified, even if they look like an invalid authority.
         sent.extend(frame(0, b"\x41\x03a/b"));
     }
     Ok(Requests { fields: all, sent })
@@ -161,7 +163,7 @@ fn only_a_refused_name_is_overwritten() {
             let mut fields = Vec::new();
             decoder
                 .decode(&mut block, &mut fields)
-                .expect("it is sound");
+                .expect("header block should decode");
             assert_eq!(fields.len(), sent.len());
             for ((name, value, _), (sent_name, sent_value)) in fields.into_iter().zip(sent) {
                 assert_eq!(name, sent_name);

@@ -1,27 +1,29 @@
-//! The ends of the messages in the body of a request.
+//! Finds message boundaries in a request body.
 
 use tonic::Status;
 
 use crate::status::{message_too_large, refused};
 use crate::store::Refusal;
 
-/// A message of gRPC begins with a flag and its length.
+/// The size of the gRPC message prefix: a compression flag and a length.
 pub(crate) const GRPC_HEADER_BYTES: usize = 5;
-/// Text takes more room than the message that it stands for: bytes become a third longer in base64.
+/// The size allowance for JSON relative to protobuf. Base64 alone adds a third.
 const TEXT_FACTOR: usize = 2;
 
-/// The kind of the messages in a body.
+/// The framing of the messages in a body.
 pub(crate) enum Framing {
     Grpc,
-    /// JSON objects, one after the other.
+    /// Concatenated JSON objects.
     Json(Json),
 }
 
 impl Framing {
-    /// Returns the end of the first message in `bytes`, if it is complete. The caller then removes that message.
+    /// Returns the end of the first message in `bytes` if it is complete. The caller must then
+    /// remove that message.
     ///
     /// # Errors
-    /// If the message has more than `bytes_max` bytes, in etcd's words.
+    ///
+    /// Returns an etcd-compatible status if the message exceeds `bytes_max`.
     pub fn find_end(&mut self, bytes: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
         match self {
             Self::Grpc => grpc_end(bytes, bytes_max),
@@ -41,10 +43,10 @@ fn grpc_end(bytes: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
     Ok(Some(GRPC_HEADER_BYTES + length).filter(|end| *end <= bytes.len()))
 }
 
-/// The state of the search for the end of a JSON object.
+/// An incremental scanner for the end of a JSON object.
 #[derive(Default)]
 pub(crate) struct Json {
-    /// The bytes that were searched already.
+    /// The number of bytes scanned so far.
     seen: usize,
     depth: usize,
     in_string: bool,

@@ -15,12 +15,13 @@ async fn user() -> Arc<Login> {
     login
 }
 
-/// Returns the beginning of a message of gRPC with `length` bytes.
+/// Returns the prefix of a gRPC message of `length` bytes.
 fn header(length: usize) -> Bytes {
     [&[0][..], &(length as u32).to_be_bytes()].concat().into()
 }
 
-/// Begins a call whose client sends these parts and then nothing. Returns its messages, once all parts are read.
+/// Starts a request whose client sends `parts` and then stalls. Returns its message stream once all
+/// parts have been read.
 async fn call(
     memory: &Unfinished,
     login: &Arc<Login>,
@@ -35,17 +36,17 @@ async fn call(
     let parts = stream::iter(parts).chain(silence).map(Ok::<_, Infallible>);
     let (messages, reader) = memory.split(Body::from_stream(parts), framing, login);
     tokio::spawn(reader);
-    is_sent.await.expect_err("it is only dropped");
+    is_sent.await.expect_err("sender should be dropped without sending");
     messages.into_data_stream()
 }
 
-/// Begins a call with a message that lacks its end, and has almost 64 MiB.
+/// Starts a request with an incomplete message of almost 64 MiB.
 async fn unfinished(memory: &Unfinished, login: &Arc<Login>) -> BodyDataStream {
     let parts = vec![header(MESSAGE_BYTES_MAX), vec![0; 63 * MIB].into()];
     call(memory, login, Framing::Grpc, parts).await
 }
 
-/// Returns the code with which a call is refused, if it is.
+/// Returns the status code if the request was rejected.
 fn refusal(messages: &mut BodyDataStream) -> Option<Code> {
     let error = messages.next().now_or_never()??.err()?;
     Some(Status::from_error(error.into_inner()).code())

@@ -1,24 +1,25 @@
-//! When the log warns of a certificate's end, and in which words.
+//! Schedules and formats certificate expiry warnings.
 
 use time::{Duration, OffsetDateTime};
 
 use super::Expiry;
 use crate::config::CertificateSource;
 
-/// The warnings begin this long before the end.
+/// How long before expiry the warnings begin.
 const NOTICE: Duration = Duration::days(30);
-/// Time between two warnings about the same certificate.
+/// The interval between warnings about the same certificate.
 const REPEAT: Duration = Duration::DAY;
 
-/// The warnings about one file.
+/// The warning state for one file.
 #[derive(Default)]
 pub(super) struct Warnings {
-    /// The certificate in the last one, and its time.
+    /// The certificate and time of the last warning.
     last: Option<(Expiry, OffsetDateTime)>,
 }
 
 impl Warnings {
-    /// Returns the warning that is due now. It names the certificate that ends first, because a file may have hundreds of authorities.
+    /// Returns a warning if one is due. It names only the certificate that expires first, because a
+    /// file may contain hundreds of CAs.
     pub(super) fn due(
         &mut self,
         source: &CertificateSource,
@@ -38,7 +39,7 @@ impl Warnings {
         let (flag, subject, end) = (source.flag, &first.subject, end(first.at, now));
         let others = match soon.count() - 1 {
             0 => String::new(),
-            count => format!("; {count} more in this file end within 30 days, or have ended"),
+            count => format!("; {count} more in this file have expired or expire within 30 days"),
         };
         let advice = advice(flag);
         Some(format!(
@@ -50,16 +51,17 @@ impl Warnings {
 fn end(at: OffsetDateTime, now: OffsetDateTime) -> String {
     let moment = format!("{} {:02}:{:02} UTC", at.date(), at.hour(), at.minute());
     match at < now {
-        true => format!("has ended at {moment}, and new connections that need it fail"),
-        false => format!("ends at {moment}, and new connections that need it fail from then on"),
+        true => format!("expired at {moment}, so new connections that depend on it fail"),
+        false => format!("expires at {moment}, after which new connections that depend on it will fail"),
     }
 }
 
 fn advice(flag: &str) -> &'static str {
     match flag {
-        "--auto-tls" => "move this file aside and restart the server, which makes a new one",
+        "--auto-tls" => "move this file aside and restart the server to generate a new one",
         "--trusted-ca-file" | "--peer-trusted-ca-file" => {
-            "add a new CA to this file, renew all that the old one has signed, and then take the old one out; no restart is needed"
+            "add a new CA to this file, reissue all certificates signed by the old CA, and then \
+             remove the old CA; no restart is needed"
         }
         _ => "renew it, and replace this file and its key; no restart is needed",
     }
@@ -98,15 +100,15 @@ mod tests {
     #[test]
     fn the_end_and_another_certificate_are_named_at_once() {
         let mut warnings = Warnings::default();
-        let mut due = |file: &[Expiry], now| warnings.due(&source(), file, now).expect("it warns");
+        let mut due = |file: &[Expiry], now| warnings.due(&source(), file, now).expect("a warning should be due");
         let file = [ending("CN=one", day(40)), ending("CN=ca", day(90))];
         let before = due(&file, day(40) - Duration::MINUTE);
         let begins =
-            r#"--cert-file: the certificate of "CN=one" in one.pem ends at 1970-02-10 00:00 UTC"#;
+            r#"--cert-file: the certificate of "CN=one" in one.pem expires at 1970-02-10 00:00 UTC"#;
         assert!(before.starts_with(begins), "{before}");
         assert!(!before.contains("more in this file"), "{before}");
         let now = day(40) + Duration::MINUTE;
-        assert!(due(&file, now).contains("has ended at 1970-02-10"));
+        assert!(due(&file, now).contains("expired at 1970-02-10"));
         let other = due(&[ending("CN=ca", day(50)), ending("CN=two", day(45))], now);
         assert!(
             other.contains("CN=two") && other.contains("1 more"),

@@ -1,5 +1,5 @@
-//! Damage to the file, before the start and under a running store. It is reported, or does no harm. Damaged data is
-//! never used.
+//! File corruption, both at rest and while the store is running. It must be either detected or
+//! harmless; corrupt data is never used.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -8,16 +8,16 @@ use super::*;
 use crate::store::record::{Record, Revision};
 
 const PATH: &str = "the/store";
-/// The log positions at which the store is written to its file. The last commands are only in the log.
+/// The log positions at which the store is flushed. The last commands exist only in the log.
 const FLUSHED_AT: [u64; 3] = [60, 110, 150];
 
-/// A file in memory that a test can damage while a store has it open.
+/// An in-memory file that a test can corrupt while a store has it open.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct File {
     bytes: Arc<Mutex<Vec<u8>>>,
     read_bytes: Arc<AtomicUsize>,
     flushes: Arc<AtomicUsize>,
-    /// Flushes wait while a test holds this.
+    /// Syncs block while a test holds this lock.
     pub(crate) flush: Arc<Mutex<()>>,
 }
 
@@ -26,12 +26,12 @@ impl File {
         self.bytes.lock().unwrap()
     }
 
-    /// Returns how many bytes were read from it so far.
+    /// Returns the total number of bytes read.
     pub(crate) fn read_bytes(&self) -> usize {
         self.read_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns how many flushes have begun.
+    /// Returns the number of syncs started.
     pub(crate) fn flushes(&self) -> usize {
         self.flushes.load(Ordering::Relaxed)
     }
@@ -43,7 +43,7 @@ impl File {
         }
     }
 
-    /// Flips a bit of each byte, except in the first page.
+    /// Flips one bit in every byte after the first page.
     pub(crate) fn rot(&self) {
         self.bytes()[4096..].iter_mut().for_each(|byte| *byte ^= 1);
     }
@@ -81,12 +81,12 @@ impl redb::StorageBackend for File {
     }
 }
 
-/// Opens a store without a cache, which reads everything from its file.
+/// Opens a store without a cache, so that every read goes to the file.
 pub(crate) fn open(file: &File) -> Result<Store, StoreError> {
     Store::without_thread(Disk::on(Path::new(PATH), file.clone(), 0)?)
 }
 
-/// A kind of damage to a file.
+/// A kind of file corruption.
 #[derive(Clone, Copy, Debug)]
 enum Damage {
     Bit(usize),
@@ -94,7 +94,7 @@ enum Damage {
 }
 
 impl Damage {
-    /// Damages the file. Returns `false` if the file is unchanged.
+    /// Corrupts the file. Returns `false` if that left it unchanged.
     fn strike(self, file: &File) -> bool {
         let mut bytes = file.bytes();
         match self {
@@ -110,7 +110,7 @@ impl Damage {
         true
     }
 
-    /// Returns the damage of each sector, and of bits at this distance from each other.
+    /// Yields one corruption for every sector, and one for every `bits_apart` bits.
     fn all(file: &File, bits_apart: usize) -> impl Iterator<Item = Self> {
         let bytes = file.bytes().len();
         let bits = (0..bytes * 8).step_by(bits_apart).map(Self::Bit);
@@ -118,7 +118,7 @@ impl Damage {
     }
 }
 
-/// Returns enough commands for a tree with branches, with versions that were compacted.
+/// Returns enough commands to produce a multi-level tree with compacted versions.
 fn commands() -> Vec<Kind> {
     let value = "value".repeat(20);
     let put = |n| put(&format!("key{}", n * 7 % 100), &format!("{value}{n}"));
@@ -130,12 +130,12 @@ fn commands() -> Vec<Kind> {
 
 /// Returns the checksums of a store's records and of its history.
 fn held(driven: &Driven) -> io::Result<(u32, Option<u64>)> {
-    let failure = |_| driven.reader().failure().expect("it is recorded");
+    let failure = |_| driven.reader().failure().expect("failure should be recorded");
     let hash = driven.reader().hash().map_err(failure)?;
     Ok((hash, driven.store.digest()))
 }
 
-/// Returns the file that these commands leave, and the checksums of the store at the end.
+/// Applies the commands and returns the resulting file and the store's final checksums.
 fn written(commands: &[Kind]) -> (File, (u32, Option<u64>)) {
     let file = File::default();
     let mut driven = Driven::new(open(&file).unwrap());
@@ -149,8 +149,8 @@ fn written(commands: &[Kind]) -> (File, (u32, Option<u64>)) {
     (file, held)
 }
 
-/// Opens the file. Returns the error if the file is refused as damaged. Otherwise checks that the rest of the log
-/// leads to the expected state.
+/// Opens the file and returns the error if it is rejected as corrupt. Otherwise, checks that
+/// replaying the rest of the log produces the expected state.
 fn refusal(file: &File, commands: &[Kind], expected: (u32, Option<u64>)) -> Option<StoreError> {
     let mut driven = match open(file) {
         Ok(store) => Driven::new(store),
@@ -168,7 +168,7 @@ fn refusal(file: &File, commands: &[Kind], expected: (u32, Option<u64>)) -> Opti
 
 fn assert_names_the_file(error: &impl ToString) {
     let text = error.to_string();
-    let is_named = text.starts_with("the store the/store is damaged: ");
+    let is_named = text.starts_with("the store the/store is corrupt: ");
     assert!(is_named, "{text}");
 }
 
@@ -210,23 +210,23 @@ fn damage_under_a_running_store_ends_it_or_does_no_harm() {
             }
             Err(error) => {
                 assert_names_the_file(&error);
-                let failure = driven.reader().failure().expect("the store has ended");
+                let failure = driven.reader().failure().expect("store should have failed");
                 assert_names_the_file(&failure);
                 assert_eq!(contents(&driven.reader(), 0), Err(Refusal::Corrupt));
                 ended += 1;
             }
         }
         drop(driven);
-        // Writes since the damage have given some damaged pages correct checksums.
+        // Later writes may have given corrupt pages valid checksums.
         drop(refusal(&file, &commands, expected));
     }
     assert!(ended > 50 && harmless > 50, "{ended}, {harmless}");
 }
 
-/// Applies the rest of the log, writes it to the file, and reads everything.
+/// Applies the rest of the log, flushes, and reads all data.
 fn go_on(driven: &mut Driven, commands: &[Kind]) -> io::Result<(u32, Option<u64>)> {
     for command in &commands[driven.index as usize..] {
-        // The commit reports whether the command was refused.
+        // A failure is reported by the commit.
         drop(driven.apply_only(command.clone()));
         let upto = Position::new(driven.index, 1);
         driven.store.commit(upto, &LibraryState::default())?;
@@ -235,7 +235,7 @@ fn go_on(driven: &mut Driven, commands: &[Kind]) -> io::Result<(u32, Option<u64>
     held(driven)
 }
 
-/// The key of records, as it would be if redb put the newest first.
+/// A record key type that sorts in reverse order.
 #[derive(Debug)]
 struct NewestFirst;
 
@@ -272,7 +272,7 @@ impl redb::Key for NewestFirst {
     }
 }
 
-/// When redb changes a damaged page, it gives the page a correct checksum.
+/// redb gives a corrupt page a valid checksum when it rewrites it.
 #[test]
 fn records_in_the_wrong_place_are_named_though_all_checksums_are_right() {
     let file = File::default();
@@ -299,7 +299,7 @@ fn records_in_the_wrong_place_are_named_though_all_checksums_are_right() {
     assert_names_the_file(&error);
     let is_exact = error
         .to_string()
-        .contains("revision 2.0 is in the wrong place");
+        .contains("revision 2.0 is out of order");
     assert!(is_exact, "{error}");
 }
 

@@ -1,15 +1,15 @@
-//! Events: a watch hears the same whether its keys are few, so that the index finds them, or many.
+//! A watch must get the same events whether they are found through the index or by scanning.
 
 use little_raft_api::mvccpb::Event;
 
 use super::*;
 
-/// Returns all events of some keys from a revision on, however many pages they take.
+/// Returns all matching events starting at revision `from`, across any number of batches.
 fn events(reader: &Reader, wanted: &Wanted, mut from: i64) -> Vec<Event> {
     let mut all = Vec::new();
     while from <= reader.revision() {
         let page = reader.events(wanted, from, true).unwrap();
-        assert!(page.upto >= from, "it goes on");
+        assert!(page.upto >= from, "read should make progress");
         all.extend(page.events);
         from = page.upto + 1;
     }
@@ -33,7 +33,7 @@ fn a_watch_of_few_keys_hears_what_one_of_all_keys_hears_of_them() {
             ..TxnRequest::default()
         };
         driven.apply(Kind::Txn(txn)).unwrap();
-        // Some are in the file, others in memory, and some are compacted.
+        // Cover records that are compacted, flushed and still in memory.
         match round {
             5 => drop(driven.apply(compact(300)).unwrap()),
             20 => driven.store.flush().unwrap(),
@@ -64,8 +64,8 @@ fn a_watch_of_few_keys_hears_what_one_of_all_keys_hears_of_them() {
     }
 }
 
-/// A flush writes to the file, and notes afterwards how far it came. In between, a snapshot may replace everything. The older
-/// position then hid the snapshot's newest events from all watches.
+/// Regression test: a snapshot may replace the state between a flush's write and its checkpoint
+/// update. The stale checkpoint then hid the snapshot's latest events from all watches.
 #[test]
 fn a_watch_hears_all_of_a_snapshot_that_is_installed_as_a_flush_ends() {
     let mut source = Driven::in_memory();

@@ -1,4 +1,4 @@
-//! Lists of keys alone.
+//! Keys-only range requests.
 
 use little_raft_api::etcdserverpb::LeaseGrantRequest;
 
@@ -7,7 +7,7 @@ use super::*;
 const KEYS: usize = 50;
 const VALUE_BYTES: usize = 100_000;
 
-/// The index knows everything else of a key, also of its older versions.
+/// The index holds everything except the value, for old versions too.
 #[test]
 fn a_list_of_keys_alone_reads_no_values() {
     let file = damage::File::default();

@@ -1,4 +1,4 @@
-//! Leases: when they end, and where they are kept.
+//! Lease expiry and persistence.
 
 use little_raft::cluster::ReplicaId;
 use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
@@ -12,7 +12,7 @@ fn grant(id: i64, ttl: i64) -> Kind {
     Kind::LeaseGrant(LeaseGrantRequest { ttl, id })
 }
 
-/// Asks the store of a leader for the time of a lease.
+/// Sends a lease query to the store as if it were the leader.
 fn ask(store: &Store, (term, seconds): (u64, u64), id: i64, keeps_alive: bool) -> LeaseTime {
     let ids = vec![id];
     let question = Question {
@@ -44,7 +44,7 @@ fn known(reader: &Reader) -> (Vec<i64>, Vec<Bytes>) {
     (reader.leases(), keys.unwrap_or_default())
 }
 
-/// A client may choose the id of its lease, and use it again.
+/// A client may choose its lease ID and reuse it.
 #[test]
 fn the_end_of_a_lease_spares_the_next_one_with_its_id() {
     let mut driven = Driven::in_memory();
@@ -65,7 +65,7 @@ fn a_lease_ends_when_the_leader_has_not_heard_of_it() {
     driven.apply(bound("a", 7)).unwrap();
     assert_eq!(*reader.first_lease_end().borrow(), Some(10 * SECOND));
 
-    // It is kept alive after nine seconds, and then a new leader gives it its full time.
+    // The lease is renewed after nine seconds, and then a new leader resets its TTL.
     reader.lead_leases(1, 0);
     assert_eq!(ask(&driven.store, (1, 9), 7, true).left, 1);
     assert_eq!(ask(&driven.store, (1, 15), 7, false).left, 4);
@@ -74,7 +74,8 @@ fn a_lease_ends_when_the_leader_has_not_heard_of_it() {
     assert_eq!(reader.next_lease_end(), Some(28 * SECOND));
     assert!(reader.take_ended_leases(27 * SECOND, 9).is_empty());
 
-    // Nobody can keep it alive while its end is proposed. That is refused once.
+    // The lease cannot be renewed while its expiry is pending, and is due again if the proposal is
+    // rejected.
     for _ in 0..2 {
         let ended = reader.take_ended_leases(28 * SECOND, 9);
         assert_eq!(ended.iter().map(|lease| lease.id).collect::<Vec<_>>(), [7]);
@@ -89,7 +90,7 @@ fn a_lease_ends_when_the_leader_has_not_heard_of_it() {
     assert_eq!(reader.revision(), revision + 1);
     assert_eq!(ask(&driven.store, (2, 29), 7, true), LeaseTime::default());
     assert_eq!(driven.apply(bound("a", 7)), Err(Refusal::LeaseNotFound));
-    // It was revoked meanwhile.
+    // Expiring a lease that no longer exists is a no-op.
     driven.apply(expire(7)).unwrap();
 }
 
@@ -113,7 +114,7 @@ fn a_refused_transaction_binds_no_key() {
     assert_eq!(known(&driven.reader()).1, ["a"]);
 }
 
-/// A store with leases 7 and 8, and some keys that are bound to them, or no longer.
+/// Returns a store with leases 7 and 8, and keys that are or were attached to them.
 fn leased(store: Store) -> Driven {
     let mut driven = Driven::new(store);
     for id in [7, 8, 9] {
@@ -138,7 +139,7 @@ fn leases_survive_a_restart() {
     let driven = leased(open());
     let digest = driven.store.digest();
     driven.store.flush().unwrap();
-    // Compaction in the file must not touch them.
+    // Leases must survive both a restart and compaction of the file.
     drop(driven);
     let mut again = Driven::new(open());
     assert_eq!(known(&again.reader()), expected());
@@ -161,7 +162,7 @@ fn leases_travel_in_snapshots_and_backups_and_go_on_in_another_cluster() {
         restored.commit();
         assert_eq!(known(&restored.reader()), expected());
         assert_eq!(restored.store.digest(), driven.store.digest());
-        // `recover` and `snapshot restore` raise the revision.
+        // `recover` and `snapshot restore` bump the revision.
         let raise = Kind::RaiseRevision(RaiseRevision { by: 1000 });
         restored.apply(raise).unwrap();
         assert_eq!(known(&restored.reader()), expected());

@@ -1,13 +1,14 @@
-//! The limits of a command: what counts, that all members count alike, and that a refused command leaves no trace.
+//! Command cost limits: what is charged, that all members charge the same, and that a rejected
+//! command has no effect.
 
 use super::*;
 use crate::command::Limits;
 
-/// The keys that a range counts for beyond its own.
+/// The fixed number of keys charged per range.
 const RANGE: u64 = 50_000;
-/// The bytes that a key counts for when it is found.
+/// The bytes charged for selecting a key.
 const FOUND: u64 = 256;
-/// The bytes that a key of two bytes with a value of five counts for when it is also read.
+/// The bytes charged for selecting and reading a two-byte key with a five-byte value.
 const READ: u64 = FOUND + 32 + 2 + 5;
 
 fn apply_within(driven: &mut Driven, kind: Kind, limits: Option<Limits>) -> Result<(), Refusal> {
@@ -43,7 +44,7 @@ fn get(key: &str, end: &str) -> RangeRequest {
     }
 }
 
-/// Compares all keys from `a` to `b` in a way that holds for each, so that none is left out.
+/// Returns a comparison that holds for every key from `a` to `b`, so that all of them are visited.
 fn compare(target: CompareTarget) -> Compare {
     Compare {
         key: Bytes::from_static(b"a"),
@@ -54,7 +55,8 @@ fn compare(target: CompareTarget) -> Compare {
     }
 }
 
-/// Returns stores with the same commands behind them. Each has moved another part of them to disk, or removed it.
+/// Returns stores that have applied the same commands but are at different stages of flushing and
+/// cleanup.
 fn members() -> [Driven; 3] {
     let history = || {
         let mut driven = Driven::in_memory();
@@ -103,7 +105,7 @@ fn a_command_is_refused_by_all_members_or_by_none() {
     };
     let by_value = compare(CompareTarget::Value);
     let by_number = compare(CompareTarget::Version);
-    // Each with the keys that it visits, and the bytes that it reads.
+    // Each case lists the keys visited and the bytes read.
     let cases: [(Kind, u64, u64); 15] = [
         (txn(vec![], vec![Get(get("a", "b"))]), RANGE + 3, 3 * READ),
         (
@@ -116,7 +118,7 @@ fn a_command_is_refused_by_all_members_or_by_none() {
             RANGE + 3,
             3 * READ,
         ),
-        // The second key shows that there are more.
+        // A second key is selected to detect that there are more.
         (txn(vec![], vec![Get(first)]), RANGE + 3, READ + FOUND),
         (txn(vec![], vec![Get(newest)]), RANGE + 3, READ + 2 * FOUND),
         (txn(vec![by_value], vec![]), RANGE + 3, 3 * READ),
@@ -138,7 +140,7 @@ fn a_command_is_refused_by_all_members_or_by_none() {
             1,
             READ,
         ),
-        // The deletion of these is compacted, so some members have removed them.
+        // The deletion of these keys is compacted, so some members have removed them.
         (txn(vec![], vec![Get(get("c", "d"))]), RANGE, 0),
         // This deletion isn't compacted.
         (txn(vec![], vec![Get(get("d", "e"))]), RANGE + 1, 0),
@@ -152,7 +154,7 @@ fn a_command_is_refused_by_all_members_or_by_none() {
                 let applied = apply_within(&mut driven, kind.clone(), Some(limits));
                 assert_eq!(applied, Err(Refusal::ReadsTooMuch), "{kind:?}, {limits:?}");
                 let after = (driven.reader().hash().unwrap(), driven.store.digest());
-                assert_eq!(after, before, "{kind:?} left a trace");
+                assert_eq!(after, before, "rejected {kind:?} changed the store");
             }
             let applied = apply_within(&mut driven, kind.clone(), Some(Limits { keys, bytes }));
             assert_eq!(applied, Ok(()), "{kind:?}");
@@ -174,15 +176,15 @@ fn a_small_request_with_a_huge_answer_is_refused() {
     assert_eq!(answer, Err(Refusal::ReadsTooMuch));
     assert_eq!(contents(&driven.reader(), 0).unwrap().len(), 40);
     let Kind::Txn(only_reads) = txn(vec![], reads) else {
-        unreachable!("it is one");
+        unreachable!("`txn` returns a transaction");
     };
     let answer = driven.reader().txn(&Caller::default(), &only_reads);
     assert_eq!(answer, Err(Refusal::ReadsTooMuch));
     let all_at_once = driven.apply(txn(vec![], vec![Request::RequestRange(get("a", "b"))]));
-    all_at_once.expect("one read of everything is no attack");
+    all_at_once.expect("a single full read should be within the limits");
 }
 
-/// Every member applies a command, and only one of them has the client.
+/// Every member applies a command, but only one has the waiting client.
 #[test]
 fn values_are_read_only_for_whoever_waits() {
     let file = damage::File::default();
@@ -197,7 +199,7 @@ fn values_are_read_only_for_whoever_waits() {
     let applied = driven.store.execute(position, 0, &read).unwrap();
     file.rot();
     let answer = applied.answer();
-    assert_eq!(answer, Err(Refusal::Corrupt), "it is read only now");
+    assert_eq!(answer, Err(Refusal::Corrupt), "values should be read lazily");
 }
 
 #[test]
@@ -206,7 +208,7 @@ fn a_deletion_that_returns_nothing_may_be_of_any_size() {
     assert_eq!(Command::decode(deletion).unwrap().limits, None);
 }
 
-/// Whoever replays a log must get the state that the others have.
+/// Replaying an old log must produce the same state as on the other members.
 #[test]
 fn a_command_of_an_older_log_has_no_limits() {
     let mut driven = Driven::in_memory();

@@ -1,4 +1,4 @@
-//! Random operations against a model that keeps every revision as a whole map.
+//! Checks random operations against a model that stores a full map for every revision.
 
 use std::collections::BTreeMap;
 
@@ -34,12 +34,12 @@ impl Model {
     }
 
     fn newest(&self) -> (BTreeMap<String, KeyValue>, i64) {
-        let contents = self.history.last().expect("never empty").clone();
+        let contents = self.history.last().expect("history should not be empty").clone();
         (contents, self.history.len() as i64)
     }
 }
 
-/// A small generator; the seed is printed when a run fails.
+/// A small pseudorandom generator. The seed is printed when a run fails.
 struct Random(u64);
 
 impl Random {
@@ -155,8 +155,8 @@ fn check(driven: &Driven, model: &Model, random: &mut Random) {
     };
     assert_eq!(page.more, wanted < kvs.len());
     if sort_order == SortOrder::Descend as i32 {
-        // Keys with equal sort values may be in another order than in the model. So they are compared as sets, and
-        // only if the limit left none out.
+        // Ties may be ordered differently than in the model, so compare the keys as sets, and only
+        // if the limit excluded none.
         if !page.more {
             let by_key = |mut kvs: Vec<KeyValue>| {
                 kvs.sort_by_key(|kv| kv.key.clone());

@@ -1,4 +1,5 @@
-//! A store that continues in another cluster: the revisions of the old cluster are gone, and are never used again.
+//! Revision bumps: after a move to a new cluster, the old cluster's revisions are unreadable and
+//! never reused.
 
 use super::*;
 use crate::command::RaiseRevision;
@@ -7,7 +8,7 @@ fn raise(by: u64) -> Kind {
     Kind::RaiseRevision(RaiseRevision { by })
 }
 
-/// A token has the revision of users and roles, and counts only if its user's password is no newer.
+/// A token carries an auth revision and is valid only if the user's password has not changed since.
 #[test]
 fn a_raised_store_ends_the_tokens_from_after_its_backup() {
     let mut driven = Driven::in_memory();
@@ -46,9 +47,9 @@ fn p59_a_raised_store_keeps_its_keys_and_shows_no_revision_of_before() {
         }
     };
     check(&driven);
-    assert_ne!(driven.store.digest(), hash, "it is another history");
+    assert_ne!(driven.store.digest(), hash, "bump should change the digest");
 
-    // The same must hold for the file, and for the snapshot that a new member gets.
+    // The same must hold for the file and for the snapshot that a new member receives.
     driven.store.flush().unwrap();
     check(&driven);
     let mut other = Driven::in_memory();

@@ -1,4 +1,4 @@
-//! A range in pieces is the same as the whole, whatever is written meanwhile.
+//! A chunked range must equal the whole range, regardless of concurrent writes.
 
 use little_raft_api::etcdserverpb::RangeResponse;
 
@@ -23,13 +23,13 @@ fn begin(reader: &Reader, request: RangeRequest) -> RangeStream {
     stream.unwrap()
 }
 
-/// Puts the pieces together, as clients do.
+/// Merges the chunks, as clients do.
 fn merged(mut stream: RangeStream) -> (RangeResponse, usize) {
     let (mut all, mut pieces) = (RangeResponse::default(), 0);
     while all.header.is_none() {
         let piece = stream.next().unwrap();
         let bytes: usize = piece.kvs.iter().map(|kv| kv.value.len()).sum();
-        assert!(bytes < 300_000, "{bytes} bytes in a piece");
+        assert!(bytes < 300_000, "{bytes} bytes in one chunk");
         all.kvs.extend(piece.kvs);
         (all.header, all.more, all.count) = (piece.header, piece.more, piece.count);
         pieces += 1;

@@ -1,4 +1,4 @@
-//! Users, roles and rights: where they are kept, and when they count.
+//! Persistence and enforcement of users, roles and permissions.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ fn grant(user: &str, role: &str) -> Kind {
     })
 }
 
-/// A store in which ann may read the key `a`, and root may do everything.
+/// Returns a store with a root user and a user `ann` who may read the key `a`.
 fn managed(store: Store) -> Driven {
     let mut driven = Driven::new(store);
     let permission = Permission {
@@ -127,7 +127,7 @@ fn stores_with_other_users_have_another_digest() {
     }
 }
 
-/// A command may be proposed before a right is taken away, and come into the log after that.
+/// A command may be proposed before a permission is revoked but enter the log after it.
 #[test]
 fn rights_are_checked_when_a_command_is_applied() {
     let mut driven = managed(Store::in_memory().unwrap());
@@ -138,7 +138,7 @@ fn rights_are_checked_when_a_command_is_applied() {
     assert_eq!(
         driven.apply(put("a", "1")),
         Err(AuthRefusal::NoUser.into()),
-        "nobody has said who asks"
+        "anonymous write should be rejected"
     );
     assert!(driven.apply_for(&root, put("a", "1")).is_ok());
     driven.apply_for(&root, add_user("eve")).unwrap();
@@ -149,7 +149,8 @@ fn rights_are_checked_when_a_command_is_applied() {
     assert_eq!(driven.reader().revision(), 2);
 }
 
-/// Whoever writes to a lease needs the right to all of its keys. With many keys, each write would hold up all others.
+/// Writing with a lease requires permission on all of its keys. Checking them one by one would make
+/// each write block all others.
 #[test]
 fn a_write_to_a_lease_with_many_keys_is_quick() {
     const KEYS: u32 = 20_000;

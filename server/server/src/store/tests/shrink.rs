@@ -1,4 +1,4 @@
-//! The file gets smaller after large deletions, while everything else goes on.
+//! Online defragmentation after large deletions.
 
 use std::time::{Duration, Instant};
 
@@ -9,13 +9,15 @@ const MIB: u64 = 1 << 20;
 const SMALL: usize = 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Puts so many values of a megabyte and small ones behind them, deletes the large ones, and compacts.
+/// Writes `count` one-megabyte values followed by small ones, then deletes the large values and
+/// compacts.
 fn fill_and_delete(driven: &mut Driven, count: usize) {
     let (large, small) = ("x".repeat(1_000_000), "x".repeat(150_000));
     for n in 0..count {
         driven.apply(put(&format!("large{n}"), &large)).unwrap();
     }
-    // The small ones need more room than there is between the large ones. So some are at the end of the file, and redb can't cut it.
+    // The small values do not fit in the gaps between the large ones, so some are at the end of the
+    // file and redb cannot truncate it.
     driven.store.flush().unwrap();
     for n in 0..SMALL {
         driven.apply(put(&format!("small{n}"), &small)).unwrap();
@@ -33,7 +35,7 @@ fn bytes(path: &Path) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_file_shrinks_when_asked_and_views_and_writes_go_on() {
     let folder = Folder::new("shrink");
-    // A crash has left a part of an earlier copy.
+    // Simulate a partial copy left by a crash.
     let left = folder.file().with_extension("smaller");
     std::fs::write(&left, "not a store").unwrap();
     let mut driven = Driven::new(Store::open(&folder.file()).unwrap());
@@ -52,11 +54,11 @@ async fn the_file_shrinks_when_asked_and_views_and_writes_go_on() {
         let count = driven.reader().range(&all()).unwrap().0.count;
         assert_eq!(count as usize, SMALL + 1);
     }
-    shrinking.await.unwrap().expect("it is open").unwrap();
+    shrinking.await.unwrap().expect("store should be open").unwrap();
     let after = bytes(&folder.file());
     assert!(after < 10 * MIB, "{after} of {before}");
     assert!(!left.exists());
-    // The view still has its own file.
+    // The view still reads from the old file.
     view.write_to(&mut io::sink()).unwrap();
 
     let newest = driven.reader().hash();
@@ -66,7 +68,8 @@ async fn the_file_shrinks_when_asked_and_views_and_writes_go_on() {
     assert_eq!(driven.reader().hash(), newest);
 }
 
-/// The store's thread looks around once a second by itself. The quickest of some answers is judged, because the machine may be busy.
+/// A request must wake the maintenance thread instead of waiting for its one-second poll. Only the
+/// fastest attempt counts, because the host may be busy.
 #[tokio::test]
 async fn whoever_asks_for_a_smaller_file_is_not_kept_waiting() {
     let folder = Folder::new("shrink-soon");
@@ -75,7 +78,7 @@ async fn whoever_asks_for_a_smaller_file_is_not_kept_waiting() {
     for _ in 0..5 {
         let begun = Instant::now();
         let shrunk = driven.reader().shrink().await;
-        shrunk.expect("it is open").unwrap();
+        shrunk.expect("store should be open").unwrap();
         quickest = quickest.min(begun.elapsed());
     }
     assert!(quickest < Duration::from_millis(500), "{quickest:?}");
@@ -95,7 +98,7 @@ fn a_file_that_is_nearly_empty_shrinks_by_itself() {
     assert_eq!(count as usize, SMALL);
 }
 
-/// The copy then has records that are gone, and begins anew.
+/// The copy contains stale records at that point, so it must start over.
 #[test]
 fn a_snapshot_that_is_installed_during_the_copy_wins() {
     let mut source = Driven::in_memory();
@@ -118,7 +121,7 @@ fn a_snapshot_that_is_installed_during_the_copy_wins() {
     driven.store.restore(&mut &snapshot[..]).unwrap();
     driven.commit();
     while answered.try_recv().is_err() {
-        assert!(shrinking.step(driven.store.shared()), "it has an order");
+        assert!(shrinking.step(driven.store.shared()), "request should still be pending");
     }
     let expected = Ok(pairs(&[("new", "1")]));
     assert_eq!(contents(&driven.reader(), 0), expected);

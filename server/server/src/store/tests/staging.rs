@@ -1,4 +1,4 @@
-//! A snapshot goes into a file of its own while it arrives, and that file takes the store's place.
+//! Staging: an incoming snapshot is written to its own file, which then replaces the store file.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -9,7 +9,7 @@ use super::*;
 /// The position of the snapshot.
 const AT: Position = Position::new(3, 1);
 
-/// Returns a snapshot of three keys, and their hash.
+/// Returns a snapshot with three keys, and its hash.
 fn snapshot() -> (Vec<u8>, u32) {
     let mut other = Driven::in_memory();
     for key in ["a", "b", "c"] {
@@ -77,7 +77,7 @@ fn the_file_that_arrives_becomes_the_store_also_after_a_restart() {
         assert_eq!(driven.reader().hash().unwrap(), hash);
         assert_eq!(inode(folder.file()), arrived);
         assert_eq!(files(&folder), [folder.file()]);
-        // The view still has its own file.
+        // The view still reads from the old file.
         view.write_to(&mut io::sink()).unwrap();
         drop(view);
 
@@ -131,7 +131,7 @@ fn a_received_file_that_has_rotted_counts_as_gone() {
     assert_eq!(keys(&driven), 1);
 }
 
-/// The process has ended before the library had saved the first file's name.
+/// Simulates a process that exited before the library saved the first file's name.
 #[test]
 fn a_file_that_the_start_has_not_taken_makes_room_for_the_next() {
     let (folder, (snapshot, _)) = (Folder::new("staged-orphan"), snapshot());

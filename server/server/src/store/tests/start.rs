@@ -1,4 +1,4 @@
-//! A start reads the whole file, and only once.
+//! Startup reads the whole file exactly once.
 
 use super::*;
 
@@ -6,7 +6,7 @@ use super::*;
 fn a_start_after_a_crash_reads_the_file_once() {
     let file = damage::File::default();
     let mut driven = Driven::new(damage::open(&file).unwrap());
-    // Such a record nearly fills its pages.
+    // A record of this size nearly fills its pages.
     let value = "x".repeat(65_000);
     for n in 0..100 {
         driven.apply(put(&format!("key{n}"), &value)).unwrap();
@@ -16,13 +16,13 @@ fn a_start_after_a_crash_reads_the_file_once() {
     let left = file.copy();
     let started = damage::open(&left).unwrap();
     assert_eq!(started.reader().bytes(), bytes);
-    // redb's debug assertions read all pages, too.
+    // redb's debug assertions read all pages a second time.
     let times = if cfg!(debug_assertions) { 2 } else { 1 };
     let read = left.read_bytes() as u64;
     assert!(read < times * bytes * 5 / 4, "{read} of {bytes}");
 }
 
-/// The first versions had no sum of their records.
+/// Early versions did not store an aggregate checksum.
 #[test]
 fn a_file_without_a_sum_gets_one() {
     let file = damage::File::default();

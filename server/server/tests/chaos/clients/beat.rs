@@ -1,4 +1,4 @@
-//! A client that writes all the time, and so proves that somebody leads.
+//! A client that writes continuously to record when the cluster has a leader.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub async fn write(mut roamer: Roamer) -> Vec<Beat> {
             if let Ok(answer) = roamer.heed(answer) {
                 beats.push(Beat {
                     at: roamer.now(),
-                    term: answer.header.expect("each answer has one").raft_term,
+                    term: answer.header.expect("response should have a header").raft_term,
                 });
             }
             roamer.pause(50, 50).await;

@@ -1,4 +1,4 @@
-//! Calls about leases.
+//! Lease requests.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub async fn grant(server: &Client, ttl: i64) -> Result<LeaseGrantResponse, Stat
     .await
 }
 
-/// Renews a lease. Returns its time to live in seconds, which is 0 if it doesn't exist any more.
+/// Renews a lease and returns its TTL in seconds, or 0 if it no longer exists.
 pub async fn keep_alive(server: &Client, id: i64) -> Result<i64, Status> {
     let mut leases = LeaseClient::new(server.channel());
     let renewed = async {
@@ -28,7 +28,7 @@ pub async fn keep_alive(server: &Client, id: i64) -> Result<i64, Status> {
         let answer = answers.message().await?;
         answer
             .map(Response::new)
-            .ok_or_else(|| Status::unknown("no answer"))
+            .ok_or_else(|| Status::unknown("stream closed without a response"))
     };
     Ok(timed(PATIENCE, renewed).await?.ttl)
 }

@@ -1,4 +1,4 @@
-//! A client that binds keys to leases, keeps them alive for a while, and looks when they go.
+//! A client that attaches keys to leases, renews them for a while, and records when they expire.
 
 use std::time::Duration;
 
@@ -11,22 +11,23 @@ use super::lease::{grant, keep_alive};
 use super::roamer::Roamer;
 use crate::rules::leases::Lease;
 
-/// In seconds.
+/// The range of TTLs, in seconds.
 const TTL: (u64, u64) = (2, 3);
 const RENEWALS_MAX: u64 = 3;
-/// The time after which a lease is renewed, in percent of its time to live.
+/// When to renew a lease, as a percentage of its TTL.
 const RENEWED_AT: (u64, u64) = (10, 80);
 
-/// Has one lease after the other.
+/// Acquires leases one after another and returns their histories.
 pub async fn rent(mut roamer: Roamer, number: usize) -> Vec<Lease> {
     let (end, mut all) = (roamer.end(), Vec::new());
     let renting = async {
         for attempt in 0.. {
-            // A put without an answer may still come, and would bind an old key to another lease.
+            // Use a new key for each attempt, because a timed-out put could still attach the old
+            // key to another lease.
             let key = format!("lease/{number}/{attempt}");
             if let Some((id, lease)) = begin(&mut roamer, key).await {
                 all.push(lease);
-                live(&mut roamer, id, all.last_mut().expect("it has one")).await;
+                live(&mut roamer, id, all.last_mut().expect("a lease was just pushed")).await;
             }
             roamer.pause(0, 100).await;
         }
@@ -35,7 +36,7 @@ pub async fn rent(mut roamer: Roamer, number: usize) -> Vec<Lease> {
     all
 }
 
-/// Returns a lease with its key, if the client knows for sure that it has both.
+/// Grants a lease and attaches `key`. Returns `None` unless both steps are confirmed.
 async fn begin(roamer: &mut Roamer, key: String) -> Option<(i64, Lease)> {
     let ttl = roamer.random.between(TTL.0, TTL.1) as i64;
     let sent = roamer.now();
@@ -61,7 +62,7 @@ async fn begin(roamer: &mut Roamer, key: String) -> Option<(i64, Lease)> {
     Some((granted.id, lease))
 }
 
-/// Renews the lease some times, and reads its key until that is gone.
+/// Renews the lease a few times, and polls its key until it is deleted.
 async fn live(roamer: &mut Roamer, id: i64, lease: &mut Lease) {
     let mut renewals = roamer.random.below(RENEWALS_MAX + 1);
     let mut renew_at = lease.next_renewal(roamer);

@@ -1,5 +1,5 @@
-//! A client that takes a lock, and guards its writes with its lock key. Sometimes it sleeps longer than its lease lives, and goes
-//! on writing as if nothing had happened.
+//! A client that acquires a lock and fences its writes with the lock key. It sometimes sleeps past
+//! its lease's expiry and then continues writing.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -19,23 +19,23 @@ use super::lease::{grant, keep_alive};
 use super::roamer::Roamer;
 use crate::rules::fencing::Held;
 
-/// In seconds; the shortest that servers grant.
+/// The minimum TTL that servers grant, in seconds.
 const TTL: i64 = 2;
 const QUEUE_PATIENCE: Duration = Duration::from_secs(10);
 const RENEWAL: Duration = Duration::from_millis(500);
 const WRITES: u64 = 10;
 
-/// What a client does once it has written.
+/// The client's behavior after writing.
 #[derive(Clone, Copy)]
 enum End {
     Unlock,
-    /// It dies. Its lock key goes with its lease.
+    /// Simulates a crash, so that the lock is released when the lease expires.
     Die,
-    /// It sleeps, and wakes when others may have the lock.
+    /// Sleeps until another client may hold the lock, then writes again.
     Sleep,
 }
 
-/// Takes the lock again and again. Returns all moments at which it had it.
+/// Acquires the lock repeatedly, and returns the revisions at which it was held.
 pub async fn hold_and_write(mut roamer: Roamer) -> Vec<Held> {
     let (end, mut held) = (roamer.end(), Vec::new());
     let holding = async {
@@ -62,7 +62,7 @@ async fn hold(roamer: &mut Roamer, key: Bytes, guard: i64, held: &mut Vec<Held>)
     }
 }
 
-/// Waits for the lock. Returns the lock key, and the revision that created it.
+/// Waits for the lock, and returns the lock key and its creation revision.
 async fn take(roamer: &mut Roamer, held: &mut Vec<Held>) -> Option<(Bytes, i64)> {
     let lease = grant(&roamer.server(), TTL).await;
     let lease = roamer.heed(lease).ok()?.id;
@@ -78,7 +78,7 @@ async fn take(roamer: &mut Roamer, held: &mut Vec<Held>) -> Option<(Bytes, i64)>
     Some((key, guard))
 }
 
-/// Waits in the queue, and keeps the lease alive meanwhile.
+/// Waits for the lock while keeping the lease alive.
 async fn lock(server: &Client, lease: i64) -> Result<LockResponse, Status> {
     let mut locks = LockClient::new(server.channel());
     let request = LockRequest {
@@ -97,11 +97,11 @@ async fn lock(server: &Client, lease: i64) -> Result<LockResponse, Status> {
 async fn unlock(roamer: &mut Roamer, key: Bytes) {
     let mut locks = LockClient::new(roamer.server().channel());
     let unlocked = timed(PATIENCE, locks.unlock(UnlockRequest { key })).await;
-    // If it fails, the lock key goes with its lease.
+    // If this fails, the lock is released when the lease expires.
     drop(roamer.heed(unlocked));
 }
 
-/// Writes as long as the lock key is the same.
+/// Performs writes that succeed only while the lock key is unchanged.
 async fn write(roamer: &mut Roamer, key: &Bytes, guard: i64, held: &mut Vec<Held>) {
     for _ in 0..WRITES {
         let mut kv = KvClient::new(roamer.server().channel());
@@ -110,7 +110,7 @@ async fn write(roamer: &mut Roamer, key: &Bytes, guard: i64, held: &mut Vec<Held
             && written.succeeded
         {
             held.push(Held {
-                revision: written.header.expect("each answer has one").revision,
+                revision: written.header.expect("response should have a header").revision,
                 guard,
             });
         }

@@ -1,4 +1,5 @@
-//! Clients that use watches, locks and leases during the faults. What they saw is checked by the [rules](crate::rules).
+//! Clients that use watches, locks and leases during faults. Their observations are checked by the
+//! [rules](crate::rules).
 
 mod beat;
 mod lease;
@@ -28,7 +29,7 @@ use watcher::Goal;
 const WATCHERS: usize = 3;
 const LOCKERS: usize = 4;
 const LESSEES: usize = 8;
-/// All keys of a run begin with one of these.
+/// The prefixes of all keys written during a run.
 const PREFIXES: [&str; 7] = [
     "beat",
     "guarded",
@@ -40,7 +41,7 @@ const PREFIXES: [&str; 7] = [
 ];
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Clients of each kind, and what they are going to tell.
+/// The running clients of each kind.
 pub struct Clients {
     watchers: Vec<JoinHandle<Result<Vec<Event>, String>>>,
     lockers: Vec<JoinHandle<Vec<Held>>>,
@@ -71,10 +72,11 @@ impl Clients {
         }
     }
 
-    /// Stops the clients, once all is mended and nobody else writes, and checks what they saw. Returns how much that was.
+    /// Stops the clients, checks their observations and returns a summary. All faults and other
+    /// writers must have stopped.
     pub async fn judge(self, cluster: &Cluster) -> Result<String, String> {
         self.end.cancel();
-        let beats = self.beats.await.expect("it doesn't panic");
+        let beats = self.beats.await.expect("task should not panic");
         let held = all(self.lockers).await.concat();
         let rented = all(self.lessees).await.concat();
         let reader = cluster.readers().swap_remove(0);
@@ -82,13 +84,13 @@ impl Clients {
         self.goal.set(last);
         let left = keys(&reader, last).await?;
         let mut counts = format!(
-            "{} leases, {} times a lock was held",
+            "{} leases, {} lock observations",
             rented.len(),
             held.len()
         );
         for heard in all(self.watchers).await {
             let mut heard = heard?;
-            // Some leases end after the last write.
+            // Some leases expire after the last write.
             heard.retain(|event| event.revision <= last);
             watches::check(&heard, &left)?;
             counts += &format!(", {} events", heard.len());
@@ -102,12 +104,12 @@ impl Clients {
 async fn all<T>(clients: Vec<JoinHandle<T>>) -> Vec<T> {
     let mut told = Vec::new();
     for client in clients {
-        told.push(client.await.expect("a client doesn't panic"));
+        told.push(client.await.expect("client should not panic"));
     }
     told
 }
 
-/// Writes a key that ends all watches. Returns its revision.
+/// Writes the final key, which stops the watchers, and returns its revision.
 async fn write_last(server: &Client) -> Result<i64, String> {
     let begun = Instant::now();
     while begun.elapsed() < MENDED_TIMEOUT {
@@ -115,15 +117,15 @@ async fn write_last(server: &Client) -> Result<i64, String> {
             return Ok(revision);
         }
     }
-    Err("nothing can be written, though all is mended".into())
+    Err("writes still fail after all faults were cleared".into())
 }
 
-/// Returns the keys that are there at this revision, and the revisions of their last writes.
+/// Returns the keys that exist at `revision`, with their modification revisions.
 async fn keys(server: &Client, revision: i64) -> Result<BTreeMap<String, i64>, String> {
     let mut keys = BTreeMap::new();
     for prefix in PREFIXES {
         let found = server.get_all(prefix, Some(revision)).await;
-        let (_, found) = found.map_err(|status| format!("{prefix} can't be read: {status}"))?;
+        let (_, found) = found.map_err(|status| format!("cannot read {prefix}: {status}"))?;
         let name = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
         keys.extend(found.iter().map(|kv| (name(&kv.key), kv.mod_revision)));
     }

@@ -1,4 +1,4 @@
-//! How a client finds a server that works.
+//! Client-side failover between servers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tonic::Status;
 use crate::journal::Journal;
 use crate::random::Random;
 
-/// Goes to another server when one fails.
+/// Switches to a random server after a failure.
 pub struct Roamer {
     pub random: Random,
     servers: Vec<Client>,
@@ -35,7 +35,7 @@ impl Roamer {
         }
     }
 
-    /// Returns a token that is cancelled when the client shall end.
+    /// Returns the token that signals the client to stop.
     pub fn end(&self) -> CancellationToken {
         self.end.clone()
     }
@@ -53,7 +53,7 @@ impl Roamer {
         self.at = self.random.below(self.servers.len() as u64) as usize;
     }
 
-    /// Passes an answer on. After an error, the next call goes to another server.
+    /// Passes `answer` through, switching servers if it is an error.
     pub fn heed<T>(&mut self, answer: Result<T, Status>) -> Result<T, Status> {
         if answer.is_err() {
             self.wander();
@@ -61,7 +61,7 @@ impl Roamer {
         answer
     }
 
-    /// Waits for a time between these, in milliseconds.
+    /// Sleeps for a random time between `least` and `most` milliseconds.
     pub async fn pause(&mut self, least: u64, most: u64) {
         let time = self.random.between(least, most);
         tokio::time::sleep(Duration::from_millis(time)).await;

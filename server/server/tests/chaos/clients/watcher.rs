@@ -1,4 +1,4 @@
-//! A client that hears of every write, at one server after the other.
+//! A client that watches all keys and regularly switches servers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -15,12 +15,12 @@ use super::roamer::Roamer;
 use crate::rules::watches::Event;
 use crate::watches::{Watches, watch};
 
-/// The time after which a watcher leaves a server that says nothing.
+/// The timeout after which a watcher leaves an unresponsive server.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The most answers that a watcher takes from one server.
+/// The maximum number of responses to read from one server.
 const ANSWERS_MAX: u64 = 2_000;
 
-/// The revision that watchers wait for, once it is known.
+/// The final revision that watchers must reach, or 0 while it is unknown.
 #[derive(Default)]
 pub struct Goal(AtomicI64);
 
@@ -35,7 +35,7 @@ impl Goal {
     }
 }
 
-/// Returns an event with no more than is checked. Its value would take much memory.
+/// Reduces an event to the fields that are checked, to save memory.
 fn brief(event: &mvccpb::Event) -> Option<Event> {
     let kv = event.kv.as_ref()?;
     Some(Event {
@@ -46,7 +46,7 @@ fn brief(event: &mvccpb::Event) -> Option<Event> {
     })
 }
 
-/// Returns all events, at least up to the goal.
+/// Collects all events up to at least the final revision.
 pub async fn watch_all(mut roamer: Roamer, goal: Arc<Goal>) -> Result<Vec<Event>, String> {
     let mut heard = Vec::new();
     while !goal.is_reached(newest(&heard)) {
@@ -62,7 +62,8 @@ fn newest(heard: &[Event]) -> i64 {
     heard.last().map_or(0, |event| event.revision)
 }
 
-/// Goes on at this server, until it fails or has given so many answers. Nothing is ever compacted, so no watch may be refused.
+/// Resumes watching on `server` until it fails or has sent `answers` responses. The test never
+/// compacts, so a canceled watch is an error.
 async fn listen(
     server: &Client,
     heard: &mut Vec<Event>,
@@ -84,7 +85,7 @@ async fn listen(
             return Ok(());
         };
         if answer.canceled {
-            return Err(format!("a watch was refused: {answer:?}"));
+            return Err(format!("a watch was canceled: {answer:?}"));
         }
         heard.extend(answer.events.iter().filter_map(brief));
         if goal.is_reached(newest(heard)) {

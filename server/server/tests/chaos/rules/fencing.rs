@@ -1,20 +1,21 @@
-//! A lock that has passed on protects what it guards from those who had it before.
+//! Checks fencing: once a lock has a new holder, writes guarded by an earlier holder must fail.
 
-/// A moment at which a client had the lock: it was told so, or a write that it guarded with its lock key took effect.
+/// Evidence that a client held the lock at a revision: it acquired the lock, or a write guarded by
+/// its lock key succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
     pub revision: i64,
-    /// The revision that created the client's lock key. Who came first has the lock first.
+    /// The creation revision of the client's lock key. The lock is granted in this order.
     pub guard: i64,
 }
 
-/// Checks that the lock never went back to somebody who came earlier.
+/// Checks that the lock never returned to an earlier holder.
 pub fn check(mut held: Vec<Held>) -> Result<(), String> {
     held.sort_by_key(|held| held.revision);
     let back = held.windows(2).find(|pair| pair[1].guard < pair[0].guard);
     match back {
         Some(pair) => Err(format!(
-            "the lock had passed on with {:?}, and yet there was {:?}",
+            "the lock had moved on at {:?}, but an earlier holder acted at {:?}",
             pair[0], pair[1]
         )),
         None => Ok(()),

@@ -1,32 +1,33 @@
-//! A key lives as long as its lease: not shorter, and not longer than etcd allows.
+//! Checks that a key is deleted neither before its lease expires nor later than etcd allows.
 //!
-//! A new leader gives every lease its full time again. While nobody leads, no lease ends.
+//! A new leader resets every lease to its full TTL, and no lease expires while there is no leader.
 
 use std::time::Duration;
 
-/// The time that a leader may need to end a lease.
+/// The time allowed for a leader to revoke an expired lease.
 const DELAY: Duration = Duration::from_secs(2);
-/// The clock of a new leader may be behind, by as much as a message was late. It goes faster by a tenth until it has caught up.
+/// A new leader's clock may lag by the delay of a message, and runs 10% faster until it has caught
+/// up.
 const FASTER: u32 = 10;
-/// Two answers that are further apart don't show that the group worked all the time.
+/// The maximum gap between two responses that still counts as continuous availability.
 const STEADY: Duration = Duration::from_secs(1);
 
-/// A key with a lease, as its client saw it. All times are since the run began.
+/// A client's observations of a leased key. All times are relative to the start of the run.
 #[derive(Clone, Debug)]
 pub struct Lease {
     pub key: String,
     pub ttl: Duration,
-    /// When the last renewal that was answered was sent, and when its answer came.
+    /// The request and response times of the last successful renewal.
     pub renewed: (Duration, Duration),
-    /// A renewal without an answer may take effect at any time.
+    /// Whether a renewal got no response, in which case it may take effect at any time.
     pub has_unknown_renewals: bool,
-    /// When the last read that found the key was sent.
+    /// The request time of the last read that found the key.
     pub there: Option<Duration>,
-    /// When the answer came that the key, or the lease, doesn't exist any more.
+    /// The time of the response that showed that the key or lease no longer exists.
     pub gone: Option<Duration>,
 }
 
-/// A write that was answered: a proof that somebody leads.
+/// An acknowledged write, which proves that there was a leader.
 #[derive(Clone, Copy, Debug)]
 pub struct Beat {
     pub at: Duration,
@@ -39,7 +40,7 @@ pub fn check(leases: &[Lease], beats: &[Beat]) -> Result<(), String> {
         let (sent, answered) = lease.renewed;
         let least = lease.ttl - lease.ttl / FASTER;
         if lease.gone.is_some_and(|gone| gone < sent + least) {
-            return Err(format!("a key went before its lease ended: {lease:?}"));
+            return Err(format!("a key was deleted before its lease expired: {lease:?}"));
         }
         let Some(there) = lease.there.filter(|_| !lease.has_unknown_renewals) else {
             return Ok(());
@@ -47,14 +48,14 @@ pub fn check(leases: &[Lease], beats: &[Beat]) -> Result<(), String> {
         let led = led(beats, answered, there);
         match led > lease.ttl + DELAY {
             true => Err(format!(
-                "a key outlived its lease, and one leader had ruled for {led:?}: {lease:?}"
+                "a key outlived its lease although the leader was stable for {led:?}: {lease:?}"
             )),
             false => Ok(()),
         }
     })
 }
 
-/// Returns for how long the last leader before `to` has certainly led since `from`.
+/// Returns how long the last leader before `to` is known to have been active since `from`.
 fn led(beats: &[Beat], from: Duration, to: Duration) -> Duration {
     let mut led = Duration::ZERO;
     for pair in beats.windows(2) {
@@ -78,7 +79,8 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    /// Returns answers every 100 ms, but for the seconds without a leader. The terms begin at these seconds.
+    /// Returns a response every 100 ms, except during the seconds in `without`. `terms` lists the
+    /// second at which each term starts.
     fn beats(terms: &[u64], without: std::ops::Range<u64>) -> Vec<Beat> {
         let times = (0..300).map(|number| Duration::from_millis(100 * number));
         let answered = times.filter(|at| !without.contains(&at.as_secs()));

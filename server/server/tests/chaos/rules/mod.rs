@@ -1,4 +1,4 @@
-//! What must hold in the histories of clients, whatever happens to the servers.
+//! Invariants that client histories must satisfy under any fault.
 
 pub mod fencing;
 pub mod leases;

@@ -1,4 +1,4 @@
-//! A watcher hears each event once, and in order.
+//! Checks that a watcher receives each event exactly once and in order.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +7,22 @@ use std::collections::BTreeMap;
 pub struct Event {
     pub key: String,
     pub revision: i64,
-    /// The revision of the write before, or 0 if the key didn't exist.
+    /// The revision of the key's previous write, or 0 if the key did not exist.
     pub before: i64,
     pub is_deletion: bool,
 }
 
-/// Checks all events that one watcher heard, from the first revision on. `left` has the keys that are there at the end, and the
-/// revisions of their last writes.
+/// Checks the events that one watcher received since the first revision. `left` maps the keys that
+/// exist at the end to their modification revisions.
 ///
-/// Each event names the one before, so a gap is found without a list of all writes.
+/// Each event refers to the key's previous write, so gaps can be detected without a list of all
+/// writes.
 pub fn check(heard: &[Event], left: &BTreeMap<String, i64>) -> Result<(), String> {
     let mut last = BTreeMap::new();
     let mut newest = 0;
     for event in heard {
         if event.revision < newest {
-            return Err(format!("{event:?} was heard after revision {newest}"));
+            return Err(format!("received {event:?} after revision {newest}"));
         }
         newest = event.revision;
         let before = match event.is_deletion {
@@ -29,13 +30,13 @@ pub fn check(heard: &[Event], left: &BTreeMap<String, i64>) -> Result<(), String
             false => last.insert(event.key.clone(), event.revision),
         };
         if event.before != before.unwrap_or(0) {
-            return Err(format!("{event:?} was heard after {before:?}"));
+            return Err(format!("received {event:?}, but the key's previous revision was {before:?}"));
         }
     }
     let is_different = |key: &&String| last.get(*key) != left.get(*key);
     match last.keys().chain(left.keys()).find(is_different) {
         Some(key) => Err(format!(
-            "the last write of {key} that was heard is {:?}, and the store has {:?}",
+            "the last write received for {key} is {:?}, but the store has {:?}",
             last.get(key),
             left.get(key)
         )),
@@ -47,7 +48,8 @@ pub fn check(heard: &[Event], left: &BTreeMap<String, i64>) -> Result<(), String
 mod tests {
     use super::*;
 
-    /// Two keys. One of them is deleted and comes back, and the other one is deleted at the end.
+    /// Returns events for two keys: one is deleted and recreated, and the other is deleted at the
+    /// end.
     fn history() -> Vec<Event> {
         let events = [
             ("a", 2, 0, false),
@@ -84,13 +86,13 @@ mod tests {
             assert!(check(&missing).is_err(), "without {number}");
             let mut repeated = history();
             repeated.insert(number, history()[number].clone());
-            assert!(check(&repeated).is_err(), "{number} again");
+            assert!(check(&repeated).is_err(), "{number} repeated");
         }
-        // The first two are of one revision.
+        // The first two events have the same revision.
         for number in 2..history().len() {
             let mut late = history();
             late.swap(number - 1, number);
-            assert!(check(&late).is_err(), "{number} before its time");
+            assert!(check(&late).is_err(), "{number} reordered");
         }
     }
 

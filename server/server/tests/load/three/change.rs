@@ -1,5 +1,5 @@
-//! Membership changes and leadership transfers. Each request is repeated until it is done, since the server that
-//! receives it may be killed.
+//! Membership changes and leadership transfers. Each request is retried until it succeeds, because
+//! its server may be killed.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ const POLL: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Adds the replica at this peer address and waits until it votes.
+    /// Adds the replica at this peer address and waits until it is a voter.
     Add(String),
     Remove(u64),
     MoveLeader(u64),
@@ -51,32 +51,32 @@ impl Three {
         clients.rotate_left(first);
         tokio::spawn(async move {
             let made = tokio::time::timeout(TIMEOUT, change.make(&clients)).await;
-            made.unwrap_or_else(|_| panic!("waited for {change:?}"));
+            made.unwrap_or_else(|_| panic!("timed out waiting for {change:?}"));
         })
     }
 
-    /// Starts a replica with an empty directory. It joins these members by the returned change.
+    /// Starts a replica with an empty directory, and returns the change that adds it to `members`.
     pub fn newcomer(&mut self, which: usize, members: &[usize]) -> Change {
         let wiped = self.replicas.let_join_once_added(which, members);
-        wiped.expect("it can be wiped");
-        self.replicas.start(which).expect("the program starts");
+        wiped.expect("data directory should be cleared");
+        self.replicas.start(which).expect("process should start");
         Change::Add(self.replicas.peer_address(which))
     }
 
-    /// Returns the change that removes this replica, and allows its process to end.
+    /// Returns the change that removes a replica, and allows its process to exit.
     pub async fn leaver(&mut self, which: usize) -> Change {
         let id = self.id(which).await;
         self.replicas.let_leave(which);
         Change::Remove(id)
     }
 
-    /// Waits until a removed replica has ended.
+    /// Waits until a removed replica has exited.
     pub async fn gone(&mut self, which: usize) {
         let begun = Instant::now();
         while self.replicas.state(which) != State::Down {
             assert!(
                 begun.elapsed() < TIMEOUT,
-                "replica {which} was removed and doesn't end"
+                "replica {which} was removed but did not exit"
             );
             tokio::time::sleep(POLL).await;
         }

@@ -14,10 +14,10 @@ use little_raft_cli::demo::writer::{Pace, SHORT_PATIENCE, Writer};
 use tonic::transport::Channel;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause after each write of a lane. It leaves processor time for the replicas.
+/// The delay after each write in a lane, which leaves CPU time for the replicas.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Flags for groups whose members are killed often. The log is short, so that some replicas catch up by a snapshot, and
-/// elections are quick.
+/// Flags for clusters whose members are killed often: fast elections, and a short log so that some
+/// replicas catch up from a snapshot.
 pub const OFTEN_KILLED: [&str; 3] = [
     "--snapshot-count=200",
     "--heartbeat-interval=25",
@@ -61,14 +61,14 @@ impl Three {
         let name = format!("little-raft-three-{}-{number}", std::process::id());
         let dir = std::env::temp_dir().join(name);
         let program = Path::new(env!("CARGO_BIN_EXE_little-raft"));
-        let replicas = Replicas::new(program, &dir, flags).expect("the folder can be made");
+        let replicas = Replicas::new(program, &dir, flags).expect("directory should be created");
         let clients = clients(&replicas);
         Self { replicas, clients }
     }
 
     pub async fn begin(&mut self) {
         for which in 0..COUNT {
-            self.replicas.start(which).expect("the program starts");
+            self.replicas.start(which).expect("process should start");
         }
         self.all_follow().await;
     }
@@ -76,16 +76,16 @@ impl Three {
     /// Connects to a replica that is running.
     pub async fn channel(&self, which: usize) -> Channel {
         let address = format!("http://{}", self.replicas.client_address(which));
-        let endpoint = Channel::from_shared(address).expect("it is a URL");
-        endpoint.connect().await.expect("it listens")
+        let endpoint = Channel::from_shared(address).expect("URL should be valid");
+        endpoint.connect().await.expect("server should accept connections")
     }
 
-    /// Starts a writer that gives up attempts soon, for tests that kill replicas.
+    /// Starts a writer with a short timeout, for tests that kill replicas.
     pub fn write(&self, lanes: usize) -> Writer {
         self.write_with(lanes, SHORT_PATIENCE)
     }
 
-    /// Starts a writer with so much patience that it gives up no attempt that can still end.
+    /// Starts a writer whose timeout is long enough for every write to complete.
     pub fn write_patiently(&self, lanes: usize) -> Writer {
         self.write_with(lanes, TIMEOUT)
     }
@@ -104,11 +104,11 @@ impl Three {
         let told = writer.acknowledged_since(since);
         match tokio::time::timeout(TIMEOUT, told).await {
             Ok(Ok(at)) => at - since,
-            _ => panic!("no write is acknowledged any more; {:?}", self.states()),
+            _ => panic!("writes are no longer acknowledged; {:?}", self.states()),
         }
     }
 
-    /// Waits until that many more writes are acknowledged.
+    /// Waits until `more` additional writes are acknowledged.
     pub async fn more(&mut self, writer: &Writer, more: u64) {
         let total = || writer.acknowledged_by().iter().sum::<u64>();
         let goal = total() + more;
@@ -116,9 +116,10 @@ impl Three {
             .await;
     }
 
-    /// Waits until the first three name one leader, and returns it: it may be one that joined.
+    /// Waits until the first three replicas agree on a leader, and returns it. It may be a replica
+    /// that joined later.
     pub async fn all_follow(&mut self) -> usize {
-        self.until("all to follow one leader", async |three| {
+        self.until("all replicas to agree on a leader", async |three| {
             let mut statuses = Vec::new();
             for client in &three.clients[..COUNT] {
                 statuses.push(client.status(STATUS_TIMEOUT).await.ok()?);
@@ -150,7 +151,7 @@ impl Three {
             let states = self.states();
             let ended = |state: &State| matches!(state, State::Ended(_));
             assert!(!states.iter().any(ended), "waiting for {what}: {states:?}");
-            assert!(begun.elapsed() < TIMEOUT, "waited for {what}: {states:?}");
+            assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}: {states:?}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -161,7 +162,7 @@ impl Three {
 
     /// Returns the last index in the log of a replica.
     pub async fn last_index(&mut self, which: usize) -> u64 {
-        self.until("its log", async |three| {
+        self.until("the replica's last index", async |three| {
             let status = three.clients[which].status(STATUS_TIMEOUT).await;
             status.ok().map(|status| status.raft_index)
         })
@@ -169,7 +170,7 @@ impl Three {
     }
 
     pub async fn id(&mut self, which: usize) -> u64 {
-        self.until("its id", async |three| {
+        self.until("the replica's ID", async |three| {
             let status = three.clients[which].status(STATUS_TIMEOUT).await;
             status.ok().map(|status| own_id(&status))
         })
@@ -183,7 +184,8 @@ impl Three {
 
     /// Compares the data of these replicas with the acknowledged writes.
     pub async fn prove_at(&mut self, ledger: &Ledger, members: &[usize]) {
-        // All replicas are read at the same revision, since unanswered writes may still take effect.
+        // Read all replicas at the same revision, because writes with an unknown outcome may still
+        // take effect.
         let (mut found, mut revision) = (Vec::new(), None);
         for &which in members {
             let ask =

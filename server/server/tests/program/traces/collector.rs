@@ -1,4 +1,4 @@
-//! A collector of traces, which keeps all that it gets.
+//! An in-memory trace collector.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use tonic::transport::server::{Server, TcpIncoming};
 use tonic::{Request, Response, Status};
 
-/// Each of its spans also has the attributes of its sender.
+/// The collected spans, each extended with its sender's resource attributes.
 #[derive(Clone, Default)]
 pub struct Collector(Arc<Mutex<Vec<Span>>>);
 
@@ -25,7 +25,7 @@ impl TraceService for Collector {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        let mut spans = self.0.lock().expect("no panic");
+        let mut spans = self.0.lock().expect("lock should not be poisoned");
         for sent in request.into_inner().resource_spans {
             let sender = sent.resource.unwrap_or_default().attributes;
             for mut span in sent.scope_spans.into_iter().flat_map(|scope| scope.spans) {
@@ -38,10 +38,11 @@ impl TraceService for Collector {
 }
 
 impl Collector {
-    /// Starts to listen at this port, or at any for 0. Returns with it the flag that names it.
+    /// Starts listening on `port`, or on any port if it is 0. Returns the collector and the server
+    /// flag that points to it.
     pub fn start(port: u16) -> (Self, String) {
-        let incoming = TcpIncoming::bind(([127, 0, 0, 1], port).into()).expect("it is free");
-        let address = incoming.local_addr().expect("it is bound");
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], port).into()).expect("port should be free");
+        let address = incoming.local_addr().expect("listener should have an address");
         let collector = Self::default();
         let service = TraceServiceServer::new(collector.clone());
         tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
@@ -52,10 +53,11 @@ impl Collector {
     }
 
     pub fn spans(&self) -> Vec<Span> {
-        self.0.lock().expect("no panic").clone()
+        self.0.lock().expect("lock should not be poisoned").clone()
     }
 
-    /// Waits for the call in this trace, and returns it with its children. They end before it, so they arrive before it.
+    /// Waits for the request span in `trace` and returns it with its children, which end and
+    /// therefore arrive earlier.
     pub async fn call(&self, trace: u128) -> (Span, Vec<Span>) {
         loop {
             let mut spans = self.spans();
